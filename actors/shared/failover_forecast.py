@@ -1,10 +1,10 @@
 """Predict the outcome of the loss of the leader's host, or of a whole site.
 
 The forecast removes the leader key from a snapshot, and applies the election's own
-ranking and voting rules to the current status of the other members. It decides nothing.
+ranking and voting rules to the published status of the other members. It decides nothing.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from typing import Literal
 
 from regnal.actors.shared.candidates import (
@@ -25,7 +25,7 @@ from regnal.actors.shared.early_takeover import early_takeover_status
 from regnal.actors.shared.sites import known_sites, site_of
 from regnal.actors.shared.stale_status import is_unconfirmed
 from regnal.actors.shared.votes import is_not_ahead, required_votes
-from regnal.messages.base import Bytes, MemberName, Seconds
+from regnal.messages.base import MemberName, Seconds
 from regnal.messages.booleans import BOOLEANS
 from regnal.messages.cluster import ClusterView, MemberView, SyncState
 from regnal.messages.frozen import frozen, replace
@@ -50,7 +50,7 @@ class FailoverForecast:
     successor: MemberName | None = None
     """The member that would become the leader, or None if none would."""
 
-    blocker: Reason | Literal["paused", "no_candidate"] | None = None
+    blocker: Reason | Literal["paused", "no_candidate", "no_quorum"] | None = None
     """The reason why no member would become the leader, or None if one would."""
 
     takeover_after: Seconds | None = None
@@ -58,12 +58,6 @@ class FailoverForecast:
 
     keeps_commits: bool = False
     """True if the successor is certain to have every acknowledged commit."""
-
-    missing_wal: Bytes | None = None
-    """The leader's WAL that the successor has not received, or None if it is unknown."""
-
-    replay_backlog: Bytes | None = None
-    """The WAL that the successor must replay before its promotion, or None if it is unknown."""
 
 
 @frozen
@@ -91,13 +85,12 @@ def forecast_sites(
     view: ClusterView,
     settings: Settings,
     peers: tuple[PeerStatus, ...],
-    holds: Mapping[MemberName, Reason],
-    dcs_servers: Sequence[Collection[MemberName]],
+    dcs_servers: Sequence[Collection[MemberName] | None],
 ) -> tuple[SiteForecast, ...]:
     """Return a forecast for each site, if there are several and the leader's is known.
 
-    `dcs_servers` has, for each DCS server, the members on its host. A member without a site
-    could be at any of them, so it counts as lost with each.
+    `dcs_servers` has, for each DCS server, the members on its host, or None if it is down. A
+    member without a site could be at any of them, so it counts as lost with each.
     """
     leader, sites = view.leader_member, known_sites(view)
     if leader is None or not leader.site or len(sites) < 2:
@@ -112,7 +105,7 @@ def forecast_sites(
         names = {one.name for one in survivors}
         failover = None
         if site == leader.site:
-            failover = forecast_failover(view, settings, survivors, holds)
+            failover = forecast_failover(view, settings, survivors)
         next_leader = failover.successor if failover else leader.name
         forecasts.append(
             SiteForecast(
@@ -172,14 +165,15 @@ def would_block_commits(
 
 
 def _keeps_majority(
-    servers: Sequence[Collection[MemberName]],
+    servers: Sequence[Collection[MemberName] | None],
     lost: set[MemberName],
     survivors: set[MemberName],
 ) -> bool | None:
     located = [one for one in servers if one]
     if 2 * sum(map(survivors.issuperset, located)) > len(servers):
         return True
-    if located and 2 * sum(map(lost.issuperset, located)) >= len(servers):
+    failed = sum(map(lost.issuperset, located)) + servers.count(None)
+    if failed and 2 * failed >= len(servers):
         return False
     return None
 
@@ -188,19 +182,15 @@ def forecast_failover(
     view: ClusterView,
     settings: Settings,
     peers: tuple[PeerStatus, ...],
-    holds: Mapping[MemberName, Reason],
 ) -> FailoverForecast:
-    """Return the forecast for a cluster that has a leader.
-
-    `peers` has the status of all members. `holds` has the members that
-    `min_time_between_failovers` keeps out of an election.
-    """
+    """Return the forecast for a cluster that has a leader. `peers` has the status of all members."""
     leader = view.leader_name
     assert leader is not None
     by_name = {peer.name: peer for peer in peers}
+    sync = view.sync if settings.is_synchronous else None
     others = tuple(peer for peer in peers if peer.name != leader)
-    candidates = _rank(others, view, settings)
-    local = _local_successor(others, view, settings, holds)
+    candidates = _rank(others, view, settings, _requested(others, sync, view, settings))
+    local = _local_successor(others, view, settings)
     if local is not None:
         candidates = (local, *(c for c in candidates if c.member != local.member))
     forecast = FailoverForecast(candidates)
@@ -218,13 +208,11 @@ def forecast_failover(
     ]
     if not contenders:
         return replace(forecast, blocker="no_candidate")
-    free = [one for one in contenders if one.name not in holds]
-    if not free:
-        return replace(forecast, blocker=holds[contenders[0].name])
-    sync = view.sync if settings.is_synchronous else None
-    elected = [one for one in free if _has_votes(one, others, sync, view, settings)]
+    elected = [
+        one for one in contenders if _has_votes(one, others, sync, view, settings)
+    ]
     if not elected:
-        return replace(forecast, blocker=because("TOO_FEW_VOTERS"))
+        return replace(forecast, blocker="no_quorum")
     # A member that takes over early precedes those that wait for the lease.
     early = (one for one in elected if _takeover_delay(one, others, view, settings))
     successor = next(early, elected[0])
@@ -236,17 +224,28 @@ def forecast_failover(
         and sync.leader == leader
         and not is_unconfirmed(view, successor.name)
         and _do_commits_wait(view, settings),
-        missing_wal=_missing_wal(by_name.get(leader), successor),
-        replay_backlog=_replay_backlog(successor),
     )
 
 
+def _requested(
+    others: tuple[PeerStatus, ...],
+    sync: SyncState | None,
+    view: ClusterView,
+    settings: Settings,
+) -> MemberName | None:
+    """Return the candidate of a pending switchover, unless it cannot win the vote."""
+    name = view.failover.candidate if view.failover else None
+    peer = next((one for one in others if one.name == name), None)
+    return name if peer and _has_votes(peer, others, sync, view, settings) else None
+
+
 def _rank(
-    others: tuple[PeerStatus, ...], view: ClusterView, settings: Settings
+    others: tuple[PeerStatus, ...],
+    view: ClusterView,
+    settings: Settings,
+    candidate: MemberName | None,
 ) -> tuple[ElectionCandidate, ...]:
-    """Rank the members as an election would. The candidate of a pending switchover
-    excludes the others if it is eligible.
-    """
+    """Rank the members as an election would. `candidate` excludes the others if it is eligible."""
 
     def rank(requested: MemberName | None) -> tuple[ElectionCandidate, ...]:
         return rank_candidates(
@@ -259,7 +258,7 @@ def _rank(
             site=site_of(view.leader_name, view.members),
         )
 
-    candidates = rank(view.failover.candidate if view.failover else None)
+    candidates = rank(candidate)
     return candidates if candidates and candidates[0].may_lead else rank(None)
 
 
@@ -267,19 +266,22 @@ def _local_successor(
     others: tuple[PeerStatus, ...],
     view: ClusterView,
     settings: Settings,
-    holds: Mapping[MemberName, Reason],
 ) -> ElectionCandidate | None:
     """Return the standby at the leader's site that takes over although `sync` omits it."""
     local = tuple(
         one
         for one in others
-        if one.name not in holds
-        and not impairment(one, view).severity
+        if not impairment(one, view).severity
         and _is_unlisted_local(one.name, view, settings)
         and _takeover_delay(one, others, view, settings)
     )
     # The votes prove what `sync` otherwise would.
-    ranked = _rank(local, view.model_copy(update={"sync": None}), settings)
+    ranked = _rank(
+        local,
+        view.model_copy(update={"sync": None}),
+        settings,
+        _requested(local, None, view, settings),
+    )
     return next((one for one in ranked if one.may_lead), None)
 
 
@@ -305,10 +307,12 @@ def _has_votes(
 ) -> bool:
     if sync is None:
         return True
+    own = view.member(candidate.name)
     votes = sum(
         peer.name != candidate.name
         and sync.lists(peer.name)
         and peer.end == "known"
+        and not (own and own.cannot_query(peer.name))
         and is_not_ahead(peer, candidate, view, settings)
         for peer in others
     )
@@ -331,17 +335,3 @@ def _takeover_delay(
     if not _has_votes(successor, others, sync, view, settings):
         return None
     return early_takeover_status(view).after
-
-
-def _missing_wal(leader: PeerStatus | None, successor: PeerStatus) -> Bytes | None:
-    if leader is None or leader.position is None or successor.position is None:
-        return None
-    return max(0, leader.position - successor.position)
-
-
-def _replay_backlog(standby: PeerStatus) -> Bytes | None:
-    if standby.position is None or standby.replayed_lsn is None:
-        return None
-    if standby.end != "known" or standby.may_be_replaying:
-        return None
-    return max(0, standby.position - standby.replayed_lsn)

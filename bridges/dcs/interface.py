@@ -21,6 +21,7 @@ from regnal.messages.cluster import (
     LeaderStatus,
     Revision,
 )
+from regnal.messages.contacts import DCSServers
 from regnal.messages.term_record import Term
 
 EXPIRED_IN_QUEUE = "the deadline passed in the queue"
@@ -331,12 +332,12 @@ class KeySharingDCS(Protocol):
 
 
 @runtime_checkable
-class EmbeddedDCS(Protocol):
-    """A DCS backend whose voters run on the members' hosts."""
+class InspectableDCS(Protocol):
+    """A DCS backend that can tell which of its servers work."""
 
-    def lacks_spare_voter(self) -> bool:
-        """Return True if the loss of one more voter would leave no majority among those
-        to which this process is connected. This is fast and thread-safe.
+    def check_servers(self, timeout: Seconds) -> DCSServers | None:
+        """Return all voting servers, or None if the DCS does not tell. `timeout` applies to
+        each request. A server's failure does not affect the other methods.
         """
         ...
 

@@ -145,7 +145,7 @@ class MemberClient:
         try:
             length = None if body is None else len(body)
             writer.write(self._head(method, parts, length, stamp) + (body or b""))
-            return await _receive(reader)
+            return await _receive(reader, has_body=method != "HEAD")
         finally:
             # Nothing more is needed from the server, so skip the graceful shutdown.
             writer.transport.abort()
@@ -161,9 +161,11 @@ class MemberClient:
         ]
         if stamp is not None:
             lines.append(f"{STAMP_HEADER}: {stamp}\r\n")
+        if method != "GET":
+            lines.append(self._authorization)
         if length is not None:
             lines += [
-                f"{self._authorization}Content-Type: application/json\r\n",
+                "Content-Type: application/json\r\n",
                 f"Content-Length: {length}\r\n",
             ]
         return "".join([*lines, "\r\n"]).encode("latin-1", "replace")
@@ -213,7 +215,7 @@ class _ResponseCollector:
         self.complete = True
 
 
-async def _receive(reader: asyncio.StreamReader) -> MemberResponse:
+async def _receive(reader: asyncio.StreamReader, *, has_body: bool) -> MemberResponse:
     collector = _ResponseCollector()
     parser = httptools.HttpResponseParser(collector)
     size = 0
@@ -229,7 +231,11 @@ async def _receive(reader: asyncio.StreamReader) -> MemberResponse:
         raise EOFError("the connection was closed without a response")
     collector.response.status = parser.get_status_code()
     collector.response.body = b"".join(collector.chunks)
-    if "content-length" in collector.response.headers and not collector.complete:
+    if (
+        has_body
+        and "content-length" in collector.response.headers
+        and not collector.complete
+    ):
         raise EOFError("the response was cut off")
     return collector.response
 

@@ -58,6 +58,7 @@ _FAILOVER = _object(
     successor=typed("string|null", "The member that is expected to take over."),
     blocker=typed("string|null", "The reason why none is expected to."),
     doubt=typed("string|null", "A reason why the takeover may nevertheless fail."),
+    knows_dcs=typed("boolean", "A member reports which DCS servers work."),
     alternatives=array(STRING, "The other eligible members."),
     ineligible=array(STRING, "The reason for each ineligible member."),
     warnings=_STRINGS,

@@ -4,8 +4,10 @@ from functools import lru_cache
 
 from regnal.configuration.dynamic import check_dynamic
 from regnal.configuration.merge import merge
+from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.settings import make_settings
 from regnal.messages.base import JsonText
+from regnal.messages.cluster import ClusterView
 from regnal.messages.settings import CitusGroup, Settings
 
 _PLACEHOLDER_ADDRESS = {"listen": "localhost:1"}
@@ -34,3 +36,16 @@ def cluster_settings(
             update={"citus": CitusGroup(group=group, database="")}
         )
     return settings
+
+
+def judged_settings(view: ClusterView, fallback: Settings) -> Settings:
+    """Return the settings by which every view judges the cluster, free of local options such as
+    `fencing.lease`. `fallback` applies if the `config` key is missing or invalid.
+    """
+    if view.config is None:
+        return fallback
+    group = fallback.citus.group if fallback.citus else None
+    try:
+        return cluster_settings(fallback.scope, view.config, group)
+    except ConfigurationError:
+        return fallback

@@ -1,12 +1,17 @@
-"""Build the body of `GET /forecast` from the verdict and the members' responses."""
+"""Build the body of `GET /forecast` from the verdict. The members' responses add only figures."""
 
-from collections.abc import Sequence
 from typing import Any
 
 from regnal.console.survey import Survey
+from regnal.messages.base import Bytes
 from regnal.messages.cluster import ClusterView
+from regnal.messages.probes import PeerStatus
 from regnal.messages.settings import Settings
-from regnal.verdict.failover import NO_EARLY_TAKEOVER, SUCCESSOR_BLOCKS_COMMITS
+from regnal.verdict.failover import (
+    NO_EARLY_TAKEOVER,
+    SUCCESSOR_BLOCKS_COMMITS,
+    ineligibility_reasons,
+)
 from regnal.verdict.members import SLOT_AT_RISK
 from regnal.verdict.model import LeaderLoss, Verdict
 from regnal.verdict.sites import SITES, site_losses
@@ -20,14 +25,13 @@ def forecast_document(
     settings: Settings,
     survey: Survey,
     verdict: Verdict,
-    ensemble: Sequence[str],
 ) -> dict[str, Any]:
     """Return the document.
 
     It is served without authorization, so it has only what the console's panels show.
     """
     members = []
-    for peer in survey.responses.peers:
+    for peer in survey.peers:
         stream = survey.streams.get(peer.name)
         members.append(
             {
@@ -40,15 +44,18 @@ def forecast_document(
     failover = None
     if (loss := verdict.leader_loss) is not None:
         failover = _describe(loss, settings)
-        failover["ineligible"] += [
-            f"{name} cannot take over, because {why}"
-            for name, why in survey.responses.obsolete.items()
-            if name != view.leader_name
-        ]
+        failover["ineligible"] = ineligibility_reasons(view, loss.forecast)
+        peers = {one.name: one for one in survey.peers}
+        leader, successor = (
+            peers.get(view.leader_name or ""),
+            peers.get(loss.forecast.successor or ""),
+        )
+        failover["missing_wal"] = _missing_wal(leader, successor)
+        failover["replay_backlog"] = _replay_backlog(successor)
         failover["warnings"] = [
             str(one) for one in verdict.findings if one.code in _WARNINGS
         ]
-    losses = site_losses(view, settings, survey.responses, ensemble, verdict)
+    losses = site_losses(view, settings, verdict)
     return {
         "members": members,
         "leader": view.leader_name,
@@ -76,16 +83,35 @@ def _describe(loss: LeaderLoss, settings: Settings) -> dict[str, Any]:
             for one in forecast.candidates
             if one.may_lead and successor not in (None, one.member)
         ],
-        "ineligible": [str(c.verdict) for c in forecast.candidates if not c.may_lead],
         "doubt": loss.doubt and loss.doubt.text,
         "within": loss.within if successor else None,
         "is_early": loss.is_early and loss.has_failover,
         "timing": timing if successor else None,
         "crash": _describe_crash(settings),
         "loss": loss.loss if successor else None,
-        "missing_wal": forecast.missing_wal,
-        "replay_backlog": forecast.replay_backlog,
+        "knows_dcs": loss.knows_dcs,
     }
+
+
+def _missing_wal(
+    leader: PeerStatus | None, successor: PeerStatus | None
+) -> Bytes | None:
+    if (
+        not leader
+        or not successor
+        or leader.position is None
+        or successor.position is None
+    ):
+        return None
+    return max(0, leader.position - successor.position)
+
+
+def _replay_backlog(standby: PeerStatus | None) -> Bytes | None:
+    if standby is None or standby.position is None or standby.replayed_lsn is None:
+        return None
+    if standby.end != "known" or standby.may_be_replaying:
+        return None
+    return max(0, standby.position - standby.replayed_lsn)
 
 
 def _describe_crash(settings: Settings) -> str:

@@ -13,28 +13,23 @@ from regnal.actors.shared.stale_status import for_display
 from regnal.actors.shared.upstreams import configured_upstream
 from regnal.bridges.interface import Clock
 from regnal.bridges.metric import Measurement
-from regnal.configuration.problems import ConfigurationError
-from regnal.console.cluster_settings import cluster_settings
+from regnal.console.cluster_settings import judged_settings
 from regnal.console.forecast import forecast_document
 from regnal.console.incidents import MemberIncidents
-from regnal.console.survey import Fetch, survey_members
+from regnal.console.survey import Fetch, Survey, survey_members
 from regnal.console.trends import Trends, TrendSample
 from regnal.console.verdict_outputs import verdict_document, verdict_metrics
 from regnal.messages.base import Instant, JsonText, MemberName, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
-from regnal.messages.settings import Settings
 from regnal.verdict.judge import WITHOUT_DCS, judge_cluster
-from regnal.verdict.model import DCSLayout, Observations, Responses, Verdict
+from regnal.verdict.model import Observations, Verdict
 from regnal.verdict.writes import Writes, write_availability
 
 SURVEY_LIFETIME: Seconds = 4.0
 """The time for which all clients share one survey, which bounds the load that they can
 put on the members.
 """
-
-RESPONSE_LIFETIME: Seconds = 10.0
-"""The time for which the verdict prefers a survey to the member keys."""
 
 MISSED_CYCLES = 3
 """The number of `loop_wait` cycles without a sample that makes a gap in the trends."""
@@ -50,7 +45,7 @@ class _Membership(NamedTuple):
 class _RunningSurvey(NamedTuple):
     membership: _Membership
     started_at: Instant
-    document: asyncio.Task[dict[str, Any]]
+    result: asyncio.Task[Survey]
 
 
 class ClusterConsole:
@@ -61,14 +56,12 @@ class ClusterConsole:
         facts: Callable[[], Facts],
         fetch: Fetch,
         clock: Clock,
-        dcs: Callable[[], DCSLayout],
-        dcs_lacks_spare: Callable[[], bool] = lambda: False,
+        write_blocker: Callable[[], str | None] = lambda: None,
     ) -> None:
         """`facts` must be fast and thread-safe. Only its settings, DCS snapshot and DCS
-        reachability are used. `dcs_lacks_spare` is `EmbeddedDCS.lacks_spare_voter`.
+        reachability are used. `write_blocker` gives `Observations.dcs_write_blocker`.
         """
-        self._dcs = dcs
-        self._dcs_lacks_spare = dcs_lacks_spare
+        self._write_blocker = write_blocker
         self._facts = facts
         self._fetch = fetch
         self._clock = clock
@@ -77,9 +70,6 @@ class ClusterConsole:
         self._incidents_at: Instant | None = None
         self._absent_since: Mapping[MemberName, str] = {}
         """When this process first reported each absent member."""
-
-        self._responses: tuple[_Membership, Instant, Responses] | None = None
-        """The last survey's members, its end, and its result."""
 
         self._recorded: ClusterView | None = None
         self._was_local_primary = False
@@ -125,7 +115,7 @@ class ClusterConsole:
         view = facts.cluster
         members = view.members if view else ()
         current, settings = _current_view(facts), facts.settings
-        verdict = self._judge(facts, self._recent_responses(view))
+        verdict = self._judge(facts)
         return {
             "verdict": verdict_document(verdict),
             "writes": write_availability(current, settings)
@@ -142,31 +132,18 @@ class ClusterConsole:
         }
 
     def measurements(self) -> Sequence[Measurement]:
-        """They do not depend on whether a page is open, so they use no survey."""
         facts = self._facts()
         is_leader = (
             facts.cluster is not None and facts.cluster.leader_name == facts.member
         )
-        return list(verdict_metrics(self._judge(facts, None), is_leader=is_leader))
+        return list(verdict_metrics(self._judge(facts), is_leader=is_leader))
 
-    def _judge(self, facts: Facts, responses: Responses | None) -> Verdict:
+    def _judge(self, facts: Facts) -> Verdict:
         view, settings = facts.cluster, facts.settings
         if view is None or settings is None or facts.store_lost_at is not None:
             return WITHOUT_DCS
-        observed = Observations(
-            time.time(),
-            self._dcs(),
-            lacks_spare_voter=self._dcs_lacks_spare(),
-            responses=responses,
-        )
-        return judge_cluster(view, _with_longest_lease(view, settings), observed)
-
-    def _recent_responses(self, view: ClusterView | None) -> Responses | None:
-        if self._responses is None or view is None:
-            return None
-        membership, ended_at, responses = self._responses
-        is_recent = self._clock() - ended_at < RESPONSE_LIFETIME
-        return responses if is_recent and membership == _membership(view) else None
+        observed = Observations(time.time(), self._write_blocker())
+        return judge_cluster(view, judged_settings(view, settings), observed)
 
     def _describe_absent(self, verdict: Verdict) -> list[dict[str, Any]]:
         now = datetime.now(UTC).isoformat()
@@ -207,12 +184,16 @@ class ClusterConsole:
         if (
             survey is None
             or survey.membership != _membership(view)
-            or (survey.document.done() and now - survey.started_at >= SURVEY_LIFETIME)
+            or (survey.result.done() and now - survey.started_at >= SURVEY_LIFETIME)
         ):
-            task = asyncio.create_task(self._run_survey(facts, now))
+            task = asyncio.create_task(self._run_survey(view, now))
             survey = self._survey = _RunningSurvey(_membership(view), now, task)
         # Other clients wait for the same task, so one that disconnects must not cancel it.
-        document = await asyncio.shield(survey.document)
+        responses = await asyncio.shield(survey.result)
+        verdict = self._judge(replace(facts, store_lost_at=None))
+        document = forecast_document(
+            view, judged_settings(view, settings), responses, verdict
+        )
         unknown = None
         if _current_view(self._facts()) is None:
             unknown = "the DCS is unreachable, and a failover needs it"
@@ -231,25 +212,15 @@ class ClusterConsole:
         view, settings = facts.cluster, facts.settings
         if view is None or settings is None:
             return {"members": [], "slots": {}}
-        survey = await survey_members(view, settings, self._fetch)
-        return candidates_document(survey.responses.peers, view, settings)
+        survey = await survey_members(view, self._fetch)
+        return candidates_document(survey.peers, view, settings)
 
-    async def _run_survey(self, facts: Facts, now: Instant) -> dict[str, Any]:
-        view, settings = facts.cluster, facts.settings
-        assert view is not None
-        assert settings is not None
-        survey = await survey_members(view, settings, self._fetch)
-        self._responses = _membership(view), self._clock(), survey.responses
-        for peer in survey.responses.peers:
+    async def _run_survey(self, view: ClusterView, now: Instant) -> Survey:
+        survey = await survey_members(view, self._fetch)
+        for peer in survey.peers:
             if (peer.role, peer.state) == ("primary", "running"):
                 self._trends.confirm(peer.name, now)
-        return forecast_document(
-            view,
-            _with_longest_lease(view, settings),
-            survey,
-            self._judge(replace(facts, store_lost_at=None), survey.responses),
-            self._dcs().ensemble,
-        )
+        return survey
 
 
 _EMPTY_FORECAST: dict[str, Any] = {
@@ -269,19 +240,6 @@ def _membership(view: ClusterView) -> _Membership:
 def _current_view(facts: Facts) -> ClusterView | None:
     """Return the DCS snapshot, or None if there is none or the DCS is unreachable."""
     return facts.cluster if facts.store_lost_at is None else None
-
-
-def _with_longest_lease(view: ClusterView, settings: Settings) -> Settings:
-    """Return the settings with the TTL of the leader's lease, or an upper bound. A shorter
-    `fencing.lease` is known only to the member that sets it.
-    """
-    if view.leader_name == settings.name:
-        return settings
-    try:
-        ttl = cluster_settings(settings.scope, view.config).ttl
-    except ConfigurationError:
-        return settings
-    return settings.model_copy(update={"ttl": max(settings.ttl, ttl)})
 
 
 def _shows_activity(before: ClusterView | None, view: ClusterView | None) -> bool:

@@ -1,14 +1,11 @@
 """Query all members of a cluster for the console. All requests are read-only."""
 
 import asyncio
-import json
 import re
 from collections.abc import Awaitable, Callable
-from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 from regnal.actors.rest.status import parse_object
-from regnal.actors.shared.upgrade import explain_obsolete_data, parse_upgrade
 from regnal.bridges.http.member_client import (
     MemberClient,
     MemberRequestFailed,
@@ -20,9 +17,6 @@ from regnal.messages.application_name import sender_key
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.probes import PeerStatus
-from regnal.messages.reasons import Reason, because
-from regnal.messages.settings import Settings
-from regnal.verdict.model import Responses
 
 REQUEST_TIMEOUT: Seconds = 2.0
 
@@ -58,7 +52,7 @@ class BackupStatus(NamedTuple):
 class Survey(NamedTuple):
     """The responses of all members."""
 
-    responses: Responses
+    peers: tuple[PeerStatus, ...]
     streams: dict[MemberName, Stream]
     backup: BackupStatus
 
@@ -84,12 +78,10 @@ def member_fetcher(options: Callable[[], ClientOptions]) -> Fetch:
     return fetch
 
 
-async def survey_members(view: ClusterView, settings: Settings, fetch: Fetch) -> Survey:
+async def survey_members(view: ClusterView, fetch: Fetch) -> Survey:
     """Query the members concurrently."""
-    may_be_held = view.members if settings.min_time_between_failovers > 0 else ()
-    statuses, holds, backup = await asyncio.gather(
+    statuses, backup = await asyncio.gather(
         asyncio.gather(*(_query_status(one, fetch) for one in view.members)),
-        asyncio.gather(*(_query_hold(one, fetch) for one in may_be_held)),
         _query_backups(view.leader_member, fetch),
     )
     names = {sender_key(member.name): member.name for member in view.members}
@@ -100,19 +92,7 @@ async def survey_members(view: ClusterView, settings: Settings, fetch: Fetch) ->
         if sender.get("state") in ("streaming", "catchup")
         and (key := sender_key(str(sender.get("application_name")))) in names
     }
-    record = parse_upgrade(view.config)
-    obsolete = {
-        peer.name: reason
-        for peer, document in statuses
-        if (
-            reason := explain_obsolete_data(
-                record, view, peer.name, document.get("database_system_identifier")
-            )
-        )
-    }
-    held = {m.name: why for m, why in zip(may_be_held, holds, strict=True) if why}
-    peers = tuple(peer for peer, _ in statuses)
-    return Survey(Responses(peers, held, obsolete), streams, backup)
+    return Survey(tuple(peer for peer, _ in statuses), streams, backup)
 
 
 async def _query_status(
@@ -125,24 +105,6 @@ async def _query_status(
     except (MemberRequestFailed, ValueError) as error:
         return PeerStatus.unanswered(member.name, str(error)), {}
     return status, parse_object(body)
-
-
-async def _query_hold(member: MemberView, fetch: Fetch) -> Reason | None:
-    if not member.runs_regnal:
-        return None
-    try:
-        incidents = _objects(json.loads(await fetch(member, "incidents?open")))
-    except MemberRequestFailed, ValueError, RecursionError:
-        return None
-    now = datetime.now(UTC)
-    for incident in incidents:
-        try:
-            is_held = datetime.fromisoformat(incident["holds_failover_until"]) > now
-        except KeyError, TypeError, ValueError:
-            continue
-        if is_held and incident.get("leader") != member.name:
-            return because("FAILOVER_HELD", incident=str(incident.get("name")))
-    return None
 
 
 async def _query_backups(leader: MemberView | None, fetch: Fetch) -> BackupStatus:

@@ -14,7 +14,6 @@ from regnal.bridges.dcs.interface import (
     DCSMisconfigured,
     DCSUnavailable,
     DCSUnsupported,
-    EmbeddedDCS,
     FailoverDraft,
     KeyResult,
     LeaseResult,
@@ -176,10 +175,6 @@ class ClusterDCSClient:
             return dcs.find_write_blocker(boottime() + ALARM_TIMEOUT)
         except DCSUnavailable:
             return None
-
-    def lacks_spare_voter(self) -> bool:
-        dcs: object = self._dcs
-        return isinstance(dcs, EmbeddedDCS) and dcs.lacks_spare_voter()
 
     def close(self) -> None:
         """Disconnect. A later call connects again."""

@@ -22,6 +22,8 @@ from regnal.bridges.citus.bridge import CitusBridge
 from regnal.bridges.citus.groups import GroupDirectory
 from regnal.bridges.citus.notifier import Notifier
 from regnal.bridges.citus.session import MetadataSession
+from regnal.bridges.contacts.bridge import ContactsBridge
+from regnal.bridges.contacts.members import MemberContacts
 from regnal.bridges.dcs.bridge import DcsBridge
 from regnal.bridges.dcs.interface import (
     DCS,
@@ -29,7 +31,6 @@ from regnal.bridges.dcs.interface import (
     DCSMisconfigured,
     DCSUnavailable,
     DCSUnsupported,
-    EmbeddedDCS,
     ReconfigurableDCS,
 )
 from regnal.bridges.dcs.read_timeout import ReadTimeout
@@ -71,7 +72,6 @@ from regnal.runtime.certificate_uses import certificate_uses
 from regnal.runtime.client_options import ctl_options, dcs_options
 from regnal.runtime.clock_skew import RemoteClocks
 from regnal.runtime.configuration_bridge import ConfigurationBridge
-from regnal.runtime.dcs_servers import dcs_layout
 from regnal.runtime.decision_log import DecisionLogger
 from regnal.runtime.dynamic_validation import dynamic_configuration_error
 from regnal.runtime.dynamic_warnings import dynamic_configuration_warnings
@@ -147,7 +147,6 @@ class Daemon:
         self._logs = logs
         self._arena_max = os.environ.get("PG_MALLOC_ARENA_MAX")
         self._client = ctl_options(effective)
-        self._dcs_layout = dcs_layout(dcs_options(effective))
         self._settings = effective.settings
         self._journal = open_journal(effective)
         self._clocks = RemoteClocks(self._journal.stamper)
@@ -199,6 +198,14 @@ class Daemon:
         self._dcs.on_view(self._key_sharing.observe)
         self._namesakes = NamesakeDetector(self._settings, self._process.abort)
         self._dcs.on_view(self._namesakes.observe)
+        self._contacts = ContactsBridge(
+            self._settings,
+            _member_contacts(effective),
+            self._dcs_client,
+            self._bus.emitter(ContactsBridge.name),
+            boot_clock,
+        )
+        self._dcs.on_view(self._contacts.observe)
         self._backups = BackupsBridge(
             backup_monitoring_options(effective), self._bus.emitter("backups")
         )
@@ -206,7 +213,9 @@ class Daemon:
             self._postgres.server,
             certificate_uses(effective),
             self._bus.emitter(ChecksBridge.name),
+            lambda: self._journal.failure,
         )
+        self._journal.on_failure_change(self._checks.note_journal_change)
         self._postgres.on_status(self._checks.note_status)
         configuration = ConfigurationBridge(
             source,
@@ -255,6 +264,7 @@ class Daemon:
             ),
             self._backups,
             self._checks,
+            self._contacts,
             configuration,
         )
 
@@ -366,12 +376,12 @@ class Daemon:
         self._client = client = ctl_options(effective)
         self._http.reconfigure(rest_options(effective), client)
         self._explainer.reconfigure(effective.settings.api_url, client)
+        self._contacts.reconfigure(effective.settings, _member_contacts(effective))
         self._namesakes.reconfigure(effective.settings.api_url)
         self._read_timeout.retry_timeout = effective.settings.retry_timeout
         if isinstance(self._dcs_client, ReconfigurableDCS):
             try:
                 self._dcs_client.reconfigure(dcs_options(effective).options)
-                self._dcs_layout = dcs_layout(dcs_options(effective))
             except DCSMisconfigured as error:
                 logger.error(
                     "Could not apply the new DCS options; keeping the old ones: %s",
@@ -449,6 +459,7 @@ class Daemon:
                 self._journal.wait_for_record_after,
                 wall_clock,
                 "regnal " + importlib.metadata.version("regnal"),
+                is_stopped=self._journal.is_stopped,
             ),
             explain=self._explainer.respond,
             events=LazyEventSource(
@@ -473,11 +484,7 @@ class Daemon:
                 lambda: self._bus.facts,
                 member_fetcher(lambda: self._client),
                 boot_clock,
-                lambda: self._dcs_layout,
-                lambda: (
-                    isinstance(self._dcs_client, EmbeddedDCS)
-                    and self._dcs_client.lacks_spare_voter()
-                ),
+                lambda: self._contacts.write_blocker,
             ),
         )
 
@@ -520,6 +527,11 @@ class Daemon:
 
 def _actors(effective: EffectiveConfiguration) -> tuple[ActorDefinition[Any], ...]:
     return ACTORS if effective.settings.citus is None else ALL_ACTORS
+
+
+def _member_contacts(effective: EffectiveConfiguration) -> MemberContacts:
+    is_required = rest_options(effective).requires_certificate
+    return MemberContacts(ctl_options(effective), requires_certificate=is_required)
 
 
 def open_journal(effective: EffectiveConfiguration) -> JournalWriter:

@@ -42,7 +42,6 @@ from regnal.runtime.build_info import boot_id, versions
 from regnal.runtime.bus import Bus
 from regnal.runtime.client_options import ctl_options, dcs_options
 from regnal.runtime.clock_skew import RemoteClocks
-from regnal.runtime.dcs_servers import dcs_layout
 from regnal.runtime.explain_process import Explainer
 from regnal.runtime.lazy_imports import (
     LazyEventSource,
@@ -102,12 +101,10 @@ class Observer:
             effective, identity, directory, self._journal
         )
         client = ctl_options(effective)
-        layout = dcs_layout(dcs_options(effective))
         self._console = ClusterConsole(
             lambda: bus.facts,
             member_fetcher(lambda: client),
             boot_clock,
-            lambda: layout,
         )
         self._status_bridges = self._create_status_bridges(effective, directory, listen)
         self._bridges: tuple[Bridge, ...] = (

@@ -1,112 +1,120 @@
-"""Find what else a failover needs that would fail with the leader's host.
+"""Judge the DCS servers, and what else a failover needs that would fail with the leader's host.
 
-Hosts are compared as they are written, without resolving names. The DCS servers are not
-queried. One on the host of a lost member counts as lost, and any other as running.
+The members' keys say which servers work (`bridges/contacts`). A server is on a member's host if that
+member says so, or if it has that member's address as it is written.
 """
 
-from collections.abc import Collection
+from collections.abc import Iterator
 from contextlib import suppress
-from ipaddress import ip_address
 from urllib.parse import urlsplit
 
+from regnal.actors.shared.stale_status import is_stale
+from regnal.bridges.schema.addresses import is_loopback
 from regnal.messages.base import MemberName
-from regnal.messages.cluster import ClusterView, KnownMember, MemberView
-from regnal.verdict.model import CLUSTER, Finding, Observations, Severity
+from regnal.messages.cluster import ClusterView, MemberView
+from regnal.messages.contacts import DCSServer, DCSServers
+from regnal.verdict.model import CLUSTER, Finding, Severity
 
 DCS_MAJORITY = "DCS_MAJORITY"
 LOCALHOST = "localhost"
 
-Member = MemberView | KnownMember
+_REPAIR = "start it; if it is gone for good, remove it from the DCS and add another"
 
 
-def members_on(host: str, view: ClusterView) -> set[MemberName]:
-    return {one.name for one in view.members if _normalize(host) in _hosts_of(one)}
+def find_reporter(view: ClusterView) -> MemberView | None:
+    """Return the member whose report of the DCS servers applies, or None if there is no report.
 
-
-def find_host_problem(
-    view: ClusterView,
-    successor: MemberName,
-    lost: Collection[Member],
-    observed: Observations,
-) -> Finding | None:
-    """Return why no failover would follow the loss of the leader's host. A note is only a
-    doubt. `lost` has the members that are absent or do not respond.
+    Unless the leader reports, the worst report applies, because the key of a lost member remains.
     """
-    if observed.lacks_spare_voter:
-        return _majority("warning", f"{observed.dcs.product} would lose its majority")
-    hosts = {one.name: _hosts_of(one) for one in view.members}
-    leader = hosts.get(view.leader_name or "", set())
-    if leader & hosts[successor]:
-        # Containers can share an address, and a trial cluster is meant to share its host.
-        return Finding(
-            "SHARED_HOST",
+    leader = view.leader_member
+    if leader is not None and leader.dcs_servers is not None:
+        return leader
+    return max(
+        (one for one in view.members if one.dcs_servers and not is_stale(view, one)),
+        key=lambda one: len(one.dcs_servers.down) if one.dcs_servers else 0,
+        default=None,
+    )
+
+
+def reported_servers(view: ClusterView) -> DCSServers | None:
+    reporter = find_reporter(view)
+    return reporter.dcs_servers if reporter else None
+
+
+def members_with(server: DCSServer, view: ClusterView) -> set[MemberName]:
+    """Return the members on the host of one of the `reported_servers`."""
+    hosts = {_normalize(server.host)} if server.host else set()
+    if server.is_local and (reporter := find_reporter(view)) is not None:
+        hosts = _hosts_of(reporter)
+    return {one.name for one in view.members if hosts & _hosts_of(one)}
+
+
+def server_findings(view: ClusterView) -> Iterator[Finding]:
+    dcs = reported_servers(view)
+    if dcs is not None:
+        for one in dcs.down:
+            text = f"the {dcs.product} server {one.name} does not work"
+            yield Finding("DCS_SERVER_DOWN", "warning", "DCS", text, _REPAIR)
+    elif view.leader is not None:
+        yield Finding(
+            "DCS_SERVERS_UNKNOWN",
             "note",
-            CLUSTER,
-            f"{successor} has the same host address as the leader",
-            "run each member on a host of its own",
+            "DCS",
+            "no member knows whether all of its servers work",
+            "monitor them separately; docs/verdict.md lists what each DCS reports",
         )
-    return _find_majority_problem(view, leader, lost, observed)
+
+
+def find_host_problem(view: ClusterView, successor: MemberName) -> Finding | None:
+    """Return why no failover would follow the loss of the leader's host. A note is only a
+    doubt.
+    """
+    dcs = reported_servers(view)
+    hosts = {one.name: _hosts_of(one) for one in view.members}
+    if not hosts.get(view.leader_name or "", set()) & hosts[successor]:
+        return _find_majority_problem(view, dcs, None) if dcs else None
+    # Containers can share an address, and a trial cluster is meant to share its host. Each
+    # member is then taken to have a server of its own.
+    if dcs and len(dcs.servers) > 1 and (found := _find_majority_problem(view, dcs, 1)):
+        return found
+    return Finding(
+        "SHARED_HOST",
+        "note",
+        CLUSTER,
+        f"{successor} has the same host address as the leader",
+        "run each member on a host of its own",
+    )
 
 
 def _find_majority_problem(
-    view: ClusterView,
-    leader: set[str],
-    lost: Collection[Member],
-    observed: Observations,
+    view: ClusterView, dcs: DCSServers, at_most: int | None
 ) -> Finding | None:
-    dcs = observed.dcs
-    others = {one.name: _hosts_of(one) for one in lost if one.name != view.leader_name}
-    servers = [_normalize(one) for one in dcs.ensemble or dcs.hosts]
-    if len(set(servers)) == 1 and not dcs.ensemble and _is_local(servers[0], view):
-        # Each member probably has a server, a proxy or an agent.
-        everyone = {*others, *(one.name for one in view.members)}
-        if 2 * (len(others) + 1) < len(everyone):
-            return _only_server_doubt(servers[0], leader, dcs.product)
-        text = f"{dcs.product} would lose its majority if its servers are the members' hosts"
-        return _majority("warning" if others else "note", text)
-    down = {name: hosts for name, hosts in others.items() if hosts & set(servers)}
-    failed = sum(one in leader.union(*down.values()) for one in servers)
-    if not leader & set(servers) or 2 * failed < len(servers):
-        return None
-    text = f"{dcs.product} would lose its majority with the leader's host"
-    if 2 * sum(one in leader for one in servers) < len(servers):
-        text += (
-            f", unless its server on the host of {', '.join(sorted(down))} still works"
-        )
-    # Two addresses may be an incomplete list.
-    return _majority("warning" if dcs.ensemble else "note", text)
-
-
-def _only_server_doubt(server: str, leader: set[str], product: str) -> Finding | None:
-    if server not in leader:
-        return None
-    text = f"the only configured address of {product} is on the leader's host"
-    return _majority("note", text)
+    """`at_most` limits the number of servers that are lost with the leader."""
+    working = [one for one in dcs.servers if one.works]
+    lost = [one for one in working if view.leader_name in members_with(one, view)]
+    if not dcs.keeps_majority(len(lost[:at_most])):
+        text = f"{dcs.product} would lose its majority with the leader's host"
+        return _majority("warning", text)
+    if not dcs.keeps_majority(1) and any(one.host is None for one in working):
+        text = f"{dcs.product} has no spare server, and one may be on the leader's host"
+        return _majority("note", text)
+    return None
 
 
 def _majority(severity: Severity, text: str) -> Finding:
-    remedy = "bring back any DCS server that is down, and run three of them on separate hosts"
+    remedy = "keep three DCS servers working, on separate hosts"
     return Finding(DCS_MAJORITY, severity, CLUSTER, text, remedy)
 
 
-def _is_local(host: str, view: ClusterView) -> bool:
-    return host == LOCALHOST or bool(members_on(host, view))
-
-
-def _hosts_of(member: Member) -> set[str]:
-    urls = [member.api_url]
-    if isinstance(member, MemberView):
-        urls.append(member.conn_url)
+def _hosts_of(member: MemberView) -> set[str]:
+    """A loopback address beside another one does not show where the member is."""
     hosts = set()
-    for url in urls:
+    for url in (member.api_url, member.conn_url):
         with suppress(ValueError):
             if host := urlsplit(url or "").hostname:
                 hosts.add(_normalize(host))
-    return hosts
+    return hosts - {LOCALHOST} or hosts
 
 
 def _normalize(host: str) -> str:
-    with suppress(ValueError):
-        if ip_address(host).is_loopback:
-            return LOCALHOST
-    return host.lower()
+    return LOCALHOST if is_loopback(host) else host.lower()

@@ -12,17 +12,17 @@ from regnal.actors.shared.failover_forecast import (
     would_block_commits,
 )
 from regnal.messages.base import MemberName
-from regnal.messages.cluster import ClusterView, KnownMember
+from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
 from regnal.messages.settings import Settings
-from regnal.verdict.dcs_layout import Member, find_host_problem
+from regnal.verdict.dcs_layout import find_host_problem, reported_servers
 from regnal.verdict.model import (
     CLUSTER,
     Finding,
     LeaderLoss,
     Observations,
 )
-from regnal.verdict.published import published_responses
+from regnal.verdict.published import published_statuses
 
 PAUSED = "PAUSED"
 NO_EARLY_TAKEOVER = "NO_EARLY_TAKEOVER"
@@ -34,6 +34,7 @@ SUCCESSOR_REPLAY_STALLED = "SUCCESSOR_REPLAY_STALLED"
 _BLOCKERS = {
     "paused": "the cluster is paused, which disables automatic failover",
     "no_candidate": "no other member was found to be eligible",
+    "no_quorum": "no candidate would get the votes of enough synchronous standbys",
 }
 
 
@@ -41,23 +42,21 @@ def leader_loss(
     view: ClusterView,
     settings: Settings,
     observed: Observations,
-    absent: tuple[KnownMember, ...],
 ) -> LeaderLoss | None:
     if view.leader is None:
         return None
-    responses = observed.responses or published_responses(view)
-    peers = tuple(one for one in responses.peers if one.name not in responses.obsolete)
-    forecast = forecast_failover(view, settings, peers, responses.holds)
+    forecast = forecast_failover(view, settings, published_statuses(view))
+    knows_dcs = reported_servers(view) is not None
     if forecast.successor is None:
         blocker = _BLOCKERS.get(str(forecast.blocker), str(forecast.blocker))
-        return LeaderLoss(forecast, blocker, None, None, within=None, loss=None)
-    silent = {one.name for one in responses.peers if not one.answered}
-    lost: list[Member] = [*absent, *(m for m in view.members if m.name in silent)]
+        return LeaderLoss(
+            forecast, blocker, None, None, within=None, loss=None, knows_dcs=knows_dcs
+        )
     problem = (
         _write_blocker(observed)
         or _full_disks(view, forecast)
-        or find_host_problem(view, forecast.successor, lost, observed)
-        or _unverified_lag(view, settings, forecast.successor, observed)
+        or find_host_problem(view, forecast.successor)
+        or _unverified_lag(view, settings, forecast.successor)
     )
     is_doubt = problem is not None and problem.severity == "note"
     loss = LeaderLoss(
@@ -67,6 +66,7 @@ def leader_loss(
         doubt=problem if is_doubt else None,
         within=forecast.takeover_after or settings.ttl,
         loss="none" if forecast.keeps_commits else "possible",
+        knows_dcs=knows_dcs,
     )
     return replace(loss, loss="upstream") if settings.is_standby_cluster else loss
 
@@ -142,18 +142,24 @@ def successor_blocks_commits(
     return would_block_commits(forecast.successor, responding, view, settings)
 
 
+def ineligibility_reasons(view: ClusterView, forecast: FailoverForecast) -> list[str]:
+    """A member's own reason replaces the tag that stands in for it in the forecast."""
+    own = {m.name: f"{m.name}: {m.no_failover}" for m in view.members if m.no_failover}
+    return [
+        own.get(one.member, str(one.verdict))
+        for one in forecast.candidates
+        if not one.may_lead
+    ]
+
+
 def _no_successor(view: ClusterView, forecast: FailoverForecast, why: str) -> Finding:
     if forecast.blocker != "no_candidate":
         text = f"no member could replace the leader: {why}"
-        remedy = "see docs/troubleshoot.md for why no member is promoted"
+        remedy = "see the members' findings, and docs/troubleshoot.md for why no member is promoted"
     else:
         text = "no replica is currently eligible for failover"
-        own = {
-            m.name: f"{m.name}: {m.no_failover}" for m in view.members if m.no_failover
-        }
-        reasons = [own.get(one.member, str(one.verdict)) for one in forecast.candidates]
         remedy = (
-            f"resolve one of these: {'; '.join(reasons)}"
+            f"resolve one of these: {'; '.join(ineligibility_reasons(view, forecast))}"
             if len(view.members) > 1
             else "add a replica, or start those that are down"
         )
@@ -183,11 +189,11 @@ def _stalled_replay(view: ClusterView, forecast: FailoverForecast) -> Iterator[F
 
 
 def _unverified_lag(
-    view: ClusterView, settings: Settings, successor: MemberName, observed: Observations
+    view: ClusterView, settings: Settings, successor: MemberName
 ) -> Finding | None:
     """Patroni does not publish its lag, and its key may only be older than `status`."""
     member, status = view.member(successor), view.status
-    if observed.responses or member is None or member.runs_regnal or status is None:
+    if member is None or member.runs_regnal or status is None:
         return None
     limit = settings.maximum_lag_on_failover
     if settings.is_synchronous or status.optime - member.position <= limit:

@@ -5,7 +5,7 @@ from typing import get_args
 
 from regnal.messages.cluster import ClusterView
 from regnal.messages.settings import Settings
-from regnal.verdict import failover, members, writes
+from regnal.verdict import dcs_layout, failover, members, writes
 from regnal.verdict.member_problems import member_problems
 from regnal.verdict.model import (
     CLUSTER,
@@ -20,15 +20,16 @@ from regnal.verdict.sites import SITES, site_warnings
 def judge_cluster(
     view: ClusterView, settings: Settings, observed: Observations
 ) -> Verdict:
-    """Return the verdict. `settings.ttl` is the longest time that the leader's lease lasts."""
+    """Return the verdict. All views agree if `settings` are those of `judged_settings`."""
     absent = members.absent_members(view, settings)
     problems = member_problems(view, observed.now)
-    loss = failover.leader_loss(view, settings, observed, absent)
+    loss = failover.leader_loss(view, settings, observed)
     takeover = failover.takeover_status(view, settings, loss)
     findings = [
-        *writes.write_findings(view, settings, observed.responses),
-        *members.member_findings(view, settings, observed.responses, problems),
+        *writes.write_findings(view, settings),
+        *members.member_findings(view, settings, problems),
         *members.absence_findings(view, settings, absent),
+        *dcs_layout.server_findings(view),
         *failover.failover_findings(view, settings, observed, loss, takeover),
         *_site_findings(view, settings),
     ]

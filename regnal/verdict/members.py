@@ -11,7 +11,8 @@ from regnal.actors.shared.slot_names import slot_name
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, KnownMember, MemberView
 from regnal.messages.settings import Settings
-from regnal.verdict.model import Finding, Responses
+from regnal.verdict.contacts import contact_findings, is_silent
+from regnal.verdict.model import Finding
 
 SLOT_AT_RISK = "SLOT_AT_RISK"
 CITUS_PROBLEM = "CITUS_PROBLEM"
@@ -46,7 +47,8 @@ def absence_findings(
             "warning",
             one.name,
             "is absent",
-            "start its host and its daemon; if it is gone for good, run "
+            "start its host and its daemon; if it is gone for good, replace any DCS server "
+            "that ran there, and run "
             f"regnalctl edit-config{_group(settings)} -s {assignment}",
         )
     for name in filter(view.member, settings.retired_members):
@@ -62,15 +64,12 @@ def absence_findings(
 def member_findings(
     view: ClusterView,
     settings: Settings,
-    responses: Responses | None,
     problems: Mapping[MemberName, str],
 ) -> Iterator[Finding]:
     """The leader comes first, because its problem can be the cause of the others."""
-    silent = (
-        {one.name for one in responses.peers if not one.answered} if responses else ()
-    )
     for member in sorted(view.members, key=lambda one: one.name != view.leader_name):
         name, is_leader = member.name, member.name == view.leader_name
+        is_lost = is_silent(view, member)
         if name in problems:
             text, _, remedy = problems[name].partition("; ")
             yield Finding(
@@ -81,12 +80,14 @@ def member_findings(
                 remedy or "see its log",
                 is_member_problem=True,
             )
-        elif name in silent and not is_leader:
+        elif is_lost and not is_leader:
             remedy = "check its host, its daemon and the network"
             yield Finding("MEMBER_SILENT", "warning", name, "does not respond", remedy)
         elif not (member.is_running or is_leader):
             text = f"its PostgreSQL is not available ({member.state})"
             yield Finding("MEMBER_UNAVAILABLE", "warning", name, text, "see its log")
+        if not is_lost:
+            yield from contact_findings(view, member)
         for risk in member.risks:
             yield Finding(risk.code, "warning", name, risk.text, risk.remedy)
         yield from _failover_findings(member, view)

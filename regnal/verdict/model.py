@@ -1,7 +1,6 @@
 """The inputs and the result of `judge_cluster`."""
 
 from collections.abc import Mapping
-from dataclasses import field
 from typing import Literal
 
 from regnal.actors.shared.early_takeover import EarlyTakeoverStatus
@@ -9,8 +8,6 @@ from regnal.actors.shared.failover_forecast import FailoverForecast
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import KnownMember
 from regnal.messages.frozen import frozen
-from regnal.messages.probes import PeerStatus
-from regnal.messages.reasons import Reason
 
 Level = Literal["safe", "at_risk", "down"]
 
@@ -20,47 +17,18 @@ Severity = Literal["note", "warning", "critical"]
 CLUSTER = "cluster"
 """The subject of a finding that concerns no single member or feature."""
 
-
-@frozen
-class DCSLayout:
-    """The DCS servers that the configuration names."""
-
-    product: str = "the DCS"
-    hosts: tuple[str, ...] = ()
-    """The host of each configured address, which may also be a proxy or an agent."""
-
-    ensemble: tuple[str, ...] = ()
-    """The host of each server, or nothing unless the configuration seems to list all."""
-
-
-@frozen
-class Responses:
-    """What the members have just said. It is more recent than their keys."""
-
-    peers: tuple[PeerStatus, ...]
-    holds: Mapping[MemberName, Reason] = field(default_factory=dict)
-    """The members that `min_time_between_failovers` keeps out of an election."""
-
-    obsolete: Mapping[MemberName, Reason] = field(default_factory=dict)
-    """The members whose data an upgrade or its undo has made obsolete."""
+DCS_UNKNOWN = "the DCS must keep its majority (unknown)"
 
 
 @frozen
 class Observations:
-    """What the caller knows apart from the DCS keys."""
+    """What no DCS key can show."""
 
     now: float
     """Unix time."""
 
-    dcs: DCSLayout = field(default_factory=DCSLayout)
     dcs_write_blocker: str | None = None
     """The reason why the DCS rejects writes, or None if none is known."""
-
-    lacks_spare_voter: bool = False
-    """True if the embedded Raft is known to need each node that it has left."""
-
-    responses: Responses | None = None
-    """None if the members were not queried."""
 
 
 @frozen
@@ -96,7 +64,7 @@ class LeaderLoss:
     """What would prevent the election, or None if nothing is known to."""
 
     doubt: Finding | None
-    """What might prevent it, as far as the addresses show."""
+    """What might prevent it, as far as the keys show."""
 
     within: Seconds | None
     """The time until the election starts, or None without a successor."""
@@ -105,6 +73,9 @@ class LeaderLoss:
     """The loss of acknowledged commits. It is `upstream` in a standby cluster, which has none
     of its own, and None without a successor.
     """
+
+    knows_dcs: bool
+    """True if a member reports which DCS servers work."""
 
     @property
     def has_failover(self) -> bool:
@@ -122,7 +93,8 @@ class LeaderLoss:
             "data loss possible" if self.loss == "possible" else "no data loss expected"
         )
         doubt = f"; in doubt: {self.doubt.text}" if self.doubt else ""
-        return f"failover after {delay}; {loss}{doubt}"
+        dcs = "" if self.knows_dcs else f"; {DCS_UNKNOWN}"
+        return f"failover after {delay}; {loss}{dcs}{doubt}"
 
 
 @frozen

@@ -1,17 +1,26 @@
-"""Stand in for the members' responses with what their keys say."""
+"""Derive from the members' keys the status that each would report in an election."""
 
 from regnal.actors.shared.stale_status import is_stale, is_unconfirmed
+from regnal.actors.shared.upgrade import applies_to, parse_upgrade, runs_upgraded_data
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.probes import PeerStatus
-from regnal.verdict.model import Responses
+from regnal.verdict.contacts import is_silent
 
 
-def published_responses(view: ClusterView) -> Responses:
-    return Responses(tuple(_published_status(one, view) for one in view.members))
+def published_statuses(view: ClusterView) -> tuple[PeerStatus, ...]:
+    """The members that an upgrade has left with the old data take no part."""
+    record, members = parse_upgrade(view.config), view.members
+    if record is not None and record.step == "upgraded" and applies_to(record, view):
+        members = tuple(
+            one
+            for one in members
+            if one.name == view.leader_name or runs_upgraded_data(one, record)
+        )
+    return tuple(_published_status(one, view) for one in members)
 
 
 def _published_status(member: MemberView, view: ClusterView) -> PeerStatus:
-    if is_stale(view, member):
+    if is_stale(view, member) or is_silent(view, member):
         return PeerStatus.unanswered(member.name)
     position = member.position
     if member.replication_state == "streaming" and not is_unconfirmed(

@@ -1,6 +1,6 @@
 """Describe what the loss of each site would cause, for `list`, `doctor` and the console."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -21,8 +21,9 @@ from regnal.configuration.problems import ConfigurationError
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.settings import Settings
-from regnal.verdict.dcs_layout import members_on
-from regnal.verdict.model import Responses, Verdict
+from regnal.verdict.dcs_layout import members_with, reported_servers
+from regnal.verdict.model import DCS_UNKNOWN, Verdict
+from regnal.verdict.published import published_statuses
 
 SITES = "SITES"
 """The code of the findings that `site_warnings` gives."""
@@ -32,7 +33,7 @@ _OPTION = "synchronous_cross_site"
 _DCS_OUTCOMES = {
     True: "the DCS keeps its majority",
     False: "the DCS loses its majority",
-    None: "the DCS must keep its majority (unknown)",
+    None: DCS_UNKNOWN,
 }
 
 
@@ -49,16 +50,15 @@ class SiteWarning(NamedTuple):
 
 
 def site_losses(
-    view: ClusterView,
-    settings: Settings,
-    responses: Responses,
-    ensemble: Sequence[str],
-    verdict: Verdict,
+    view: ClusterView, settings: Settings, verdict: Verdict
 ) -> Iterator[SiteLoss]:
-    """Yield the outcome for each site. `ensemble` has the host of each DCS server."""
-    servers = [members_on(host, view) for host in ensemble]
-    peers = tuple(one for one in responses.peers if one.name not in responses.obsolete)
-    for one in forecast_sites(view, settings, peers, responses.holds, servers):
+    """Yield the outcome for each site."""
+    dcs = reported_servers(view)
+    servers = [
+        members_with(one, view) if one.works else None
+        for one in (dcs.servers if dcs else ())
+    ]
+    for one in forecast_sites(view, settings, published_statuses(view), servers):
         outage = _describe_outage(one, settings, verdict)
         parts = [outage or _describe_downtime(one, settings.ttl)]
         may_lose = not (one.keeps_commits or settings.is_standby_cluster)

@@ -11,7 +11,8 @@ from regnal.configuration.problems import ConfigurationError
 from regnal.messages.base import JsonText
 from regnal.messages.cluster import SERVICE_PROTOCOL, ClusterView, MemberView
 from regnal.messages.settings import Settings
-from regnal.verdict.model import CLUSTER, Finding, Responses
+from regnal.verdict.contacts import is_silent
+from regnal.verdict.model import CLUSTER, Finding
 
 Writes = Literal["accepted", "refused", "standby", "unknown"]
 """Write availability. `standby` is a standby cluster, which never accepts writes."""
@@ -35,9 +36,7 @@ def write_availability(view: ClusterView, settings: Settings) -> Writes:
     return "unknown" if is_in_doubt or may_block_commits(view, settings) else "accepted"
 
 
-def write_findings(
-    view: ClusterView, settings: Settings, responses: Responses | None
-) -> Iterator[Finding]:
+def write_findings(view: ClusterView, settings: Settings) -> Iterator[Finding]:
     """Yield the reasons why writes are impossible, in doubt, or less safe than configured."""
     writes, leader = write_availability(view, settings), view.leader_member
     if view.leader is None:
@@ -53,8 +52,7 @@ def write_findings(
         )
         return
     name = view.leader.name
-    peers = responses.peers if responses else ()
-    if leader is None or any(one.name == name and not one.answered for one in peers):
+    if leader is None or is_silent(view, leader):
         text = "is the leader, but does not respond"
         remedy = "check its host, its daemon and the network"
         yield Finding("LEADER_SILENT", "critical", name, text, remedy)

@@ -44,6 +44,7 @@ from regnal.messages.cluster import (
     StoreWentBack,
     SyncState,
 )
+from regnal.messages.contacts import ContactsChecked, UnreachableMember
 from regnal.messages.daemon import (
     ActorFailed,
     JournalKept,
@@ -282,6 +283,9 @@ ANYTHING: tuple[Message, ...] = (
     TakeoversJudged(after=2.0, reason=because("TAKEOVER_VOTERS")),
     ServerKilled(postmaster_pid=1),
     ReloadChecked(error="syntax error"),
+    ContactsChecked(
+        unreachable=(UnreachableMember(name="pg2", failure="silent", error="x"),)
+    ),
     RisksChecked(other_collations="en_US.UTF-8 2.17"),
     UpstreamLoginChecked(upstream="pg2", error="FATAL"),
     StartDelayed(reason=because("START_SLOW")),

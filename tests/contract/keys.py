@@ -30,6 +30,8 @@ REGNAL_ONLY_FIELDS = {
     "term",
     "roster",
     "risks",
+    "dcs_servers",
+    "unreachable",
     "local_commits",
 }
 """Additional fields that Regnal members publish (docs/wire-contract.md 2.1, 2.3 and 2.5)."""

@@ -10,7 +10,7 @@ from regnal.replay.simulation.host import EPOCH_US
 from regnal.replay.simulation.limits import LimitReached
 from regnal.verdict.failover import SUCCESSOR_REPLAY_STALLED
 from regnal.verdict.judge import judge_cluster
-from regnal.verdict.model import DCSLayout, Observations, Verdict
+from regnal.verdict.model import Observations, Verdict
 from tests.forecast.exemptions import find_exemption, is_slowed
 from tests.forecast.trial import Trial
 from tests.forecast.world import World
@@ -97,9 +97,8 @@ def _await_successor(world: World, limit: Seconds) -> MemberName | None:
 
 
 def _judge(world: World, leader: MemberName) -> Verdict:
-    """Return the verdict from the keys alone, as `list` and the metrics compute it."""
-    layout = DCSLayout(hosts=world.servers, ensemble=world.servers)
-    observed = Observations(EPOCH_US / 1e6 + world.now, layout)
+    """Return the verdict from the keys alone, as every view computes it."""
+    observed = Observations(EPOCH_US / 1e6 + world.now)
     settings = world.settings_of(leader)
     # The simulator gives the members their settings without storing them in the DCS.
     config = json.dumps({"synchronous_mode": settings.synchronous_mode})

@@ -1,8 +1,5 @@
 """Recognize the states that no verdict from the keys can know. The verdict has no say in this."""
 
-from itertools import combinations
-from math import inf
-
 from regnal.messages.base import MemberName
 from regnal.messages.postgres import PromotePostgres
 from regnal.replay.simulation.network import DCS_ENDPOINT
@@ -20,23 +17,17 @@ def find_exemption(world: World, trial: Trial, leader: MemberName) -> str | None
     if any(f.kind == "hold_replay" and world.now < f.at + 2 * poll for f in faults):
         return "replay stalled within the last two polls"
     standbys = [key.name for key in world.dcs.keys.members if key.name != leader]
-    if not all(
-        world.is_daemon_responsive(one) and world.can_reach(one, DCS_ENDPOINT)
+    if any(
+        not world.can_reach(one, DCS_ENDPOINT)
+        and world.can_reach(one, leader)
+        and world.is_daemon_responsive(one)
         for one in standbys
     ):
-        return "the key of a lost standby has not expired yet"
+        return "the key of a standby that has lost only the DCS has not expired yet"
     if world.settings_of(leader).failsafe_mode and not world.can_reach(
         leader, DCS_ENDPOINT
     ):
         return "the key of a leader in failsafe mode has not expired yet"
-    status = world.dcs.keys.status
-    known = {one.name for one in (status.roster if status else ())}
-    if world.dcs.lost_at > -inf and (set(world.servers) & set(world.members)) - known:
-        return "the DCS has lost the record of an absent member that runs one of its servers"
-    sync = world.dcs.keys.sync
-    voters = filter(sync.lists, standbys) if sync else ()
-    if not all(world.can_reach(*pair) for pair in combinations(voters, 2)):
-        return "two synchronous standbys cannot reach each other"
     return None
 
 

@@ -9,6 +9,7 @@ from regnal.replay.simulation.faults import parse_fault
 from regnal.verdict import failover
 from tests.forecast.check import check
 from tests.forecast.trial import Trial, cluster_of, draw_trial
+from tests.forecast.world import World
 from tests.mutations.mutant import Patch, always, patched
 from tests.soak.campaign import CONFIGURATIONS
 
@@ -58,10 +59,27 @@ def test_ignoring_the_majority_of_the_dcs_is_noticed():
     one_host_down = trial(SAMPLE, "kill_host @last 999", moment=60.0)
     outcome = check(one_host_down)
     assert outcome.counts == {"no failover promised": 1}
-    assert codes(outcome) >= {"MEMBER_ABSENT", "DCS_MAJORITY"}
+    assert codes(outcome) >= {"MEMBER_ABSENT", "DCS_SERVER_DOWN", "DCS_MAJORITY"}
     with patched(always(failover, "find_host_problem", None)):
         (broken,) = check(one_host_down).broken
     assert broken.startswith("no failover")
+
+
+@pytest.mark.parametrize(
+    ("fault", "code"),
+    [
+        ("cut_pair @standby,@last 999", "MEMBER_UNREACHABLE"),
+        ("freeze_daemon @last 999", "MEMBER_SILENT"),
+    ],
+)
+def test_ignoring_what_the_members_reach_is_noticed(fault, code):
+    """The keys of all members are still there, and the DCS is elsewhere."""
+    voter_lost = trial(SAMPLE, fault)._replace(servers=("dcs1", "dcs2", "dcs3"))
+    outcome = check(voter_lost)
+    assert not outcome.broken
+    assert code in codes(outcome)
+    with patched(always(World, "_check_contacts", None)):
+        assert check(voter_lost).broken
 
 
 def test_a_false_promise_of_no_data_loss_is_noticed():

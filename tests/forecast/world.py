@@ -1,7 +1,15 @@
 """A simulated cluster whose hosts may run the DCS servers, and that notes when it changes."""
 
+from functools import partial
+
 from regnal.actors.registry import ACTORS
 from regnal.messages.base import Instant, MemberName, Seconds
+from regnal.messages.contacts import (
+    ContactsChecked,
+    DCSServer,
+    DCSServers,
+    UnreachableMember,
+)
 from regnal.messages.postgres import PostgresStatus
 from regnal.replay.simulation.network import DCS_ENDPOINT
 from regnal.replay.simulation.run import RunSpec
@@ -27,6 +35,9 @@ class World(SimulatedCluster):
         self._state: object = None
         self._dcs_elects_until: Instant = 0.0
         self._has_stopped_dcs = False
+        self._reported: dict[object, ContactsChecked] = {}
+        for name in spec.names:
+            self.scheduler.after(1.0, partial(self._check_contacts, name))
 
     def lose_host(self, name: MemberName, dcs_election: Seconds) -> None:
         """Power off a host. The DCS needs `dcs_election` to replace a leader that ran there."""
@@ -53,11 +64,40 @@ class World(SimulatedCluster):
             self._state, self.changed_at = state, self.now
         super().check_invariants()
 
-    def _update_dcs(self) -> None:
-        running = sum(
-            one not in self.hosts or self.can_reach(one, DCS_ENDPOINT)
+    def _check_contacts(self, name: MemberName) -> None:
+        """Report once per `loop_wait` what `ContactsBridge` would find."""
+        wait = self.settings_of(name).loop_wait
+        self.scheduler.after(wait, partial(self._check_contacts, name))
+        if not self.is_daemon_responsive(name):
+            return
+        servers = (
+            DCSServer(name=one, host=one, works=self._server_works(one))
             for one in self.servers
         )
+        dcs = DCSServers(product="etcd", servers=tuple(servers))
+        checked = ContactsChecked(
+            dcs_servers=dcs if name == self.dcs.keys.holder else None,
+            unreachable=tuple(
+                UnreachableMember(name=one.name, failure="silent", error="timed out")
+                for one in self.dcs.keys.members
+                if one.name != name
+                and not (
+                    self.can_reach(name, one.name)
+                    and self.is_daemon_responsive(one.name)
+                )
+            ),
+        )
+        daemon = self.members[name].daemon
+        run = name, daemon and daemon.started_at
+        if checked != self._reported.get(run, ContactsChecked()):
+            self._reported[run] = checked
+            self.deliver(name, checked, "contacts")
+
+    def _server_works(self, host: str) -> bool:
+        return host not in self.hosts or self.can_reach(host, DCS_ENDPOINT)
+
+    def _update_dcs(self) -> None:
+        running = sum(map(self._server_works, self.servers))
         if 2 * running <= len(self.servers) or self.now < self._dcs_elects_until:
             self._has_stopped_dcs = True
             self.dcs.go_down()

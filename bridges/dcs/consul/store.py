@@ -16,6 +16,7 @@ from regnal.bridges.dcs.base import CreateResult, DCSWithTakeover, SingleKeyDCS
 from regnal.bridges.dcs.consul.client import ConsulClient, SessionGone
 from regnal.bridges.dcs.consul.lock import ConsulLeaderKey, LockDelayed
 from regnal.bridges.dcs.consul.reader import ConsulReader
+from regnal.bridges.dcs.consul.servers import ConsulServers
 from regnal.bridges.dcs.consul.service import ServiceRegistration
 from regnal.bridges.dcs.consul.session import ConsulSessionHolder
 from regnal.bridges.dcs.consul.settings import ConsulSettings, consul_settings
@@ -35,6 +36,7 @@ from regnal.messages.cluster import (
     ClusterView,
     Revision,
 )
+from regnal.messages.contacts import DCSServers
 
 logger = logging.getLogger(__name__)
 
@@ -72,6 +74,7 @@ class ConsulDCS(SingleKeyDCS, DCSWithTakeover):
         # Consul keys have no leading slash.
         self._prefix = request.key_space.prefix.lstrip("/")
         self._client = client = ConsulClient(settings, request.clock)
+        self._servers = ConsulServers(client, request.clock)
         self._clock = request.clock
         self._is_member = request.member is not None
         name = f"{request.key_space.scope}-{request.member}"
@@ -167,6 +170,9 @@ class ConsulDCS(SingleKeyDCS, DCSWithTakeover):
         return LeaseResult(
             written.value, member if written.value else None, written.asked_at
         )
+
+    def check_servers(self, timeout: Seconds) -> DCSServers | None:
+        return self._servers.check(timeout)
 
     def list_scopes(self, deadline: Instant) -> set[str]:
         prefix = self._key_space.namespace_prefix.lstrip("/")

@@ -14,6 +14,7 @@ from urllib.parse import quote, urlencode
 
 import etcd
 
+from regnal.bridges.dcs.etcd.servers import check_etcd_servers
 from regnal.bridges.dcs.etcd.settings import EtcdSettings
 from regnal.bridges.dcs.etcd2.protocol import (
     Condition,
@@ -42,6 +43,7 @@ from regnal.bridges.dcs.interface import (
 from regnal.bridges.dcs.json_values import as_unsigned
 from regnal.bridges.interface import Clock
 from regnal.messages.base import Instant, Seconds
+from regnal.messages.contacts import DCSServers
 
 
 class SingleRequest(etcd.Client):  # type: ignore[misc]  # the library has no types
@@ -197,6 +199,11 @@ class Etcd2Client:
 
     def delete(self, path: str, condition: Condition, deadline: Instant) -> Etcd2Result:
         return self._call(lambda library: library.delete(path, **condition), deadline)
+
+    def check_servers(self, timeout: Seconds) -> DCSServers | None:
+        return check_etcd_servers(
+            self.failover, lambda url: self.servers.identify(url, timeout)
+        )
 
     def refresh_topology(self, deadline: Instant) -> None:
         """Refresh the list of etcd members if it is due. Call this after the

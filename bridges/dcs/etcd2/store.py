@@ -36,6 +36,7 @@ from regnal.messages.cluster import (
     ClusterView,
     Revision,
 )
+from regnal.messages.contacts import DCSServers
 
 
 def open_dcs(request: OpenParams) -> DCS:
@@ -96,6 +97,9 @@ class Etcd2DCS(SingleKeyDCS, DCSWithLock):
             self.read(deadline)
             self._client.refresh_topology(deadline)
         return KeyResult(True)
+
+    def check_servers(self, timeout: Seconds) -> DCSServers | None:
+        return self._client.check_servers(timeout)
 
     def list_scopes(self, deadline: Instant) -> set[str]:
         found = self._client.read_prefix(self._key_space.namespace_prefix, deadline)

@@ -138,6 +138,22 @@ class Etcd2Transport:
         response = self._exchange(server, Etcd2Request("GET", "/v2/members"), timeout)
         return (parse_response(response.data) or {}).get("members")
 
+    def identify(self, server: str, timeout: Seconds) -> str | None:
+        """Return the member ID of a server that leads or follows a leader, or else None.
+
+        This bypasses `identity`, which must not adopt another etcd cluster because of a check.
+        """
+        try:
+            response = self._send(
+                server, Etcd2Request("GET", "/v2/stats/self"), timeout
+            )
+        except ServerFailed:
+            return None
+        match parse_response(response.body):
+            case {"id": member, "state": "StateLeader" | "StateFollower"}:
+                return str(member)
+        return None
+
     def _verify(self, server: str, timeout: Seconds) -> None:
         """Verify the server's version and cluster ID before anything is written to it."""
         version = self._version(server, timeout)

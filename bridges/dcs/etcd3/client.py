@@ -2,15 +2,17 @@
 
 from typing import Any, NamedTuple
 
+from regnal.bridges.dcs.etcd.servers import check_etcd_servers
 from regnal.bridges.dcs.etcd.settings import EtcdSettings
 from regnal.bridges.dcs.etcd3.protocol import Header, Json, key_range, parse_header
-from regnal.bridges.dcs.etcd3.transport import Etcd3Transport, unwrap_result
+from regnal.bridges.dcs.etcd3.transport import Etcd3Transport, NeedsLogin, unwrap_result
 from regnal.bridges.dcs.http.endpoints import MEMBER_REFRESH_INTERVAL
 from regnal.bridges.dcs.http.retry import FailoverClient, ServerFailed
 from regnal.bridges.dcs.http.supervision import ServerProbe
 from regnal.bridges.dcs.interface import DCSUnavailable
 from regnal.bridges.interface import Clock
 from regnal.messages.base import Instant, Seconds
+from regnal.messages.contacts import DCSServers
 
 
 class Etcd3Response(NamedTuple):
@@ -29,6 +31,7 @@ class Etcd3Client:
     def __init__(self, settings: EtcdSettings, prefix: str, clock: Clock) -> None:
         """`prefix` is that of the cluster's keys. Probes read nothing outside it."""
         self._prefix = prefix
+        self._clock = clock
         self.failover = FailoverClient(settings, clock)
         self.endpoints = self.failover.endpoints
         self.servers = Etcd3Transport(
@@ -66,6 +69,16 @@ class Etcd3Client:
         except ServerFailed, DCSUnavailable:
             return False
         return True
+
+    def check_servers(self, timeout: Seconds) -> DCSServers | None:
+        read = key_range(self._prefix)
+        try:
+            return check_etcd_servers(
+                self.failover, lambda url: self.servers.identify(url, read, timeout)
+            )
+        except NeedsLogin:
+            self.call("/kv/range", read, self._clock() + timeout)  # renews the token
+            return None
 
     def refresh_topology(self, deadline: Instant) -> None:
         """Refresh the list of etcd members if it is due. Call this after the

@@ -58,6 +58,7 @@ from regnal.messages.cluster import (
     LeaderStatus,
     Revision,
 )
+from regnal.messages.contacts import DCSServers
 from regnal.messages.term_record import Term
 
 MAX_LEASE_ATTEMPTS = 3
@@ -351,6 +352,9 @@ class Etcd3DCS:
         if result.is_applied:
             return proposed
         return None if result.found is None else result.found.value
+
+    def check_servers(self, timeout: Seconds) -> DCSServers | None:
+        return self._client.check_servers(timeout)
 
     def list_scopes(self, deadline: Instant) -> set[str]:
         request = prefix_range(self._key_space.namespace_prefix) | {"keys_only": True}

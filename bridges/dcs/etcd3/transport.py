@@ -140,6 +140,29 @@ class Etcd3Transport:
                 ) from error
             raise ServerFailed(str(error), may_be_applied=False) from error
 
+    def identify(self, server: str, read: Json, timeout: Seconds) -> str | None:
+        """Return the member ID of a server that completes a quorum read, or else None.
+
+        This bypasses `identity`, which must not adopt another etcd cluster because of a check.
+        Raise NeedsLogin if the token has expired.
+        """
+        url = f"{server}{self._prefixes.get(server) or self._prefix or '/v3'}/kv/range"
+        headers = {"Authorization": self._token} if self._token else {}
+        body = json.dumps(read).encode()
+        try:
+            response = send(self._web, "POST", url, timeout, body, headers)
+        except ServerFailed:
+            return None
+        if response.status != 200:
+            text = error_text(response.body)
+            if remedy_for(response.status, text) in (Remedy.LOGIN, Remedy.DENIED):
+                raise NeedsLogin(text)
+            return None
+        match parse_response(response.body):
+            case {"header": {"member_id": member}}:
+                return str(member)
+        return None
+
     def reset_verification(self) -> None:
         """Verify every server again before the next write, because it may have been
         replaced.

@@ -176,6 +176,9 @@ class FailoverClient:
         self._topology_at: Instant | None = None
         """Time of the last refresh of the server list, or None if a refresh is due."""
 
+        self.members: Any = None
+        """The member list that etcd last returned, or None if it has returned none."""
+
     def reconfigure(self, settings: ServerSettings) -> None:
         """Apply new settings while continuing to use the current server.
 
@@ -318,6 +321,7 @@ class FailoverClient:
         except (ServerFailed, DCSUnavailable) as error:
             logger.debug("Could not retrieve the etcd member list: %s", error)
             return
+        self.members = response
         self.endpoints.update_topology(client_urls(response))
 
     def _repeat_srv_lookup(self, timeout: Seconds) -> None:

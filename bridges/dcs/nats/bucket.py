@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from nats.js import JetStreamContext
-from nats.js.api import DeliverPolicy, KeyValueConfig, StreamConfig
+from nats.js.api import DeliverPolicy, KeyValueConfig, PeerInfo, StreamConfig
 from nats.js.errors import (
     APIError,
     KeyValueLimitMarkerTTLNotSupportedError,
@@ -26,6 +26,7 @@ from regnal.bridges.dcs.keys import decode
 from regnal.bridges.dcs.nats.connection import NatsConnection, Request
 from regnal.bridges.dcs.nats.retry import NatsResponse
 from regnal.messages.base import Instant, Seconds
+from regnal.messages.contacts import DCSServer, DCSServers
 
 logger = logging.getLogger(__name__)
 
@@ -35,6 +36,9 @@ EXPECTED = "Nats-Expected-Last-Subject-Sequence"
 TTL = "Nats-TTL"
 SESSION = "Regnal-Session"
 """Header of the leader key that identifies the leadership term in which it was written."""
+
+MAX_REPLICA_SILENCE: Seconds = 5.0
+"""The leader of a stream sends a heartbeat every second."""
 
 WRONG_SEQUENCE = (10071, 10164)
 """JetStream error codes for a failed compare-and-swap."""
@@ -182,6 +186,22 @@ class Bucket:
                 if entry is not None
             }
             return BucketListing(found, str(info.created) if info.created else None)
+
+        return self._call(read, deadline).value
+
+    def check_servers(self, deadline: Instant) -> DCSServers | None:
+        """Return the servers that store the bucket. NATS does not report their hosts."""
+
+        async def read(jetstream: JetStreamContext) -> DCSServers | None:
+            cluster = (await jetstream.stream_info(self._stream)).cluster
+            if cluster is None or not cluster.leader:
+                return None
+            states = {one.name: _is_active(one) for one in cluster.replicas or ()}
+            servers = (
+                DCSServer(name=str(name), host=None, works=works)
+                for name, works in {cluster.leader: True, **states}.items()
+            )
+            return DCSServers(product="NATS", servers=tuple(servers))
 
         return self._call(read, deadline).value
 
@@ -404,6 +424,12 @@ class Bucket:
                 self._name,
             )
             await self._create(jetstream, 1)
+
+
+def _is_active(replica: PeerInfo) -> bool:
+    """A replica is not `current` while it lags, and is `offline` only minutes after a crash."""
+    is_recent = 0 < (replica.active or 0) / 1e9 < MAX_REPLICA_SILENCE
+    return not replica.offline and (bool(replica.current) or is_recent)
 
 
 def _expires_keys(config: StreamConfig) -> bool:

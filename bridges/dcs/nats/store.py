@@ -39,6 +39,7 @@ from regnal.messages.cluster import (
     Revision,
     StorePosition,
 )
+from regnal.messages.contacts import DCSServers
 from regnal.messages.masking import masked_text
 
 CONFIRMATION = "confirmation"
@@ -166,6 +167,9 @@ class NatsDCS(SingleKeyDCS, DCSWithTakeover):
         if draft.takeover_after is not None:
             self._bucket.enable_atomic_batches(deadline)
         return super().write_sync(draft, if_revision, deadline)
+
+    def check_servers(self, timeout: Seconds) -> DCSServers | None:
+        return self._bucket.check_servers(self._clock() + timeout)
 
     def list_scopes(self, deadline: Instant) -> set[str]:
         prefix = _subject_prefix(self._key_space.namespace_prefix)

@@ -47,6 +47,7 @@ from regnal.bridges.dcs.raft.safe_pickle import accept_plain_values_only
 from regnal.bridges.dcs.raft.settings import RaftSettings
 from regnal.bridges.interface import Clock
 from regnal.messages.base import Instant, Seconds
+from regnal.messages.contacts import DCSServer, DCSServers
 
 logger = logging.getLogger(__name__)
 
@@ -120,8 +121,8 @@ class RaftNode:
         with the entries committed before this node joined.
         """
 
-        self.lacks_spare_voter = False
-        """True if the connected voters would be no majority without one of them."""
+        self._voters: dict[str, bool] = {}
+        """Whether each voter is connected, by address. It is replaced, never changed."""
 
     def start(self) -> None:
         """Start the thread unless it is already running."""
@@ -130,6 +131,19 @@ class RaftNode:
                 if not self._settings.partner_addrs:
                     self.startup_wait_until = self._clock() + FIRST_ELECTION_DELAY
                 self._thread.start()
+
+    def servers(self) -> DCSServers | None:
+        """Return the voters, or None without contact to a quorum. Any thread may call this."""
+        servers = tuple(
+            DCSServer(
+                name=address,
+                host=address.rpartition(":")[0].strip("[]"),
+                works=is_connected,
+                is_local=address == self._settings.self_addr,
+            )
+            for address, is_connected in self._voters.items()
+        )
+        return DCSServers(product="Raft", servers=servers) if self.in_contact else None
 
     def call_on_change(self, listener: Callable[[], None]) -> None:
         """Register a non-blocking callback, which the node's thread calls when the map
@@ -320,9 +334,8 @@ class RaftNode:
             and raft.isReady()
             and (leader == raft.selfNode or raft.isNodeConnected(leader))
         )
-        own_votes = int(raft.selfNode is not None)
-        connected = own_votes + sum(map(raft.isNodeConnected, raft.otherNodes))
-        self.lacks_spare_voter = 2 * (connected - 1) <= own_votes + len(raft.otherNodes)
+        voters = {one.id: raft.isNodeConnected(one) for one in raft.otherNodes}
+        self._voters = voters | ({raft.selfNode.id: True} if raft.selfNode else {})
         self._membership.record_contact(in_contact, raft)
         self._set_contact(in_contact)
 

@@ -35,6 +35,7 @@ from regnal.messages.cluster import (
     Revision,
     StorePosition,
 )
+from regnal.messages.contacts import DCSServers
 from regnal.messages.term_record import Term
 
 CONTACT_GRACE: Seconds = 2.0
@@ -266,6 +267,9 @@ class RaftDCS:
         ]
         return None if entry is None else entry[0]
 
+    def check_servers(self, timeout: Seconds) -> DCSServers | None:
+        return self._node.servers()
+
     def list_scopes(self, deadline: Instant) -> set[str]:
         self._transact([], [], deadline)
         _, entries = self._node.map.snapshot
@@ -280,9 +284,6 @@ class RaftDCS:
 
     def delete_cluster(self, deadline: Instant) -> None:
         self._transact([], [("delete_below", self._key_space.prefix)], deadline)
-
-    def lacks_spare_voter(self) -> bool:
-        return self._node.lacks_spare_voter
 
     def close(self) -> None:
         self._closed = True

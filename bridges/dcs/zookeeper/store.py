@@ -22,6 +22,7 @@ from regnal.bridges.dcs.zookeeper.connect import ServerList
 from regnal.bridges.dcs.zookeeper.connection import ZooKeeperConnection
 from regnal.bridges.dcs.zookeeper.lock import ZooKeeperLock
 from regnal.bridges.dcs.zookeeper.nodes import ABSENT, ANY, NodeOperations
+from regnal.bridges.dcs.zookeeper.servers import check_zookeeper_servers
 from regnal.bridges.dcs.zookeeper.session import ZooKeeperSessionHolder
 from regnal.bridges.dcs.zookeeper.settings import ZooKeeperSettings
 from regnal.bridges.dcs.zookeeper.tree import EMPTY, NodeCache, TreeWatch
@@ -34,6 +35,7 @@ from regnal.messages.cluster import (
     LeaderStatus,
     Revision,
 )
+from regnal.messages.contacts import DCSServers
 from regnal.messages.frozen import replace
 
 
@@ -178,6 +180,9 @@ class ZooKeeperDCS(DCSWithTakeover):
     def share_cluster_key(self, proposed: str, deadline: Instant) -> str | None:
         found = self._nodes.create(keys.CLUSTER_KEY, proposed, deadline).found
         return None if found is None else found.value
+
+    def check_servers(self, timeout: Seconds) -> DCSServers | None:
+        return check_zookeeper_servers(self._servers.known, self._settings, timeout)
 
     def list_scopes(self, deadline: Instant) -> set[str]:
         return self._nodes.list_scopes(deadline)

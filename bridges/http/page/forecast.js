@@ -20,7 +20,7 @@ function showForecast(overview) {
     ["Data loss", ...describeExpectedLoss(failover)],
   ] : []);
   setChildren($("obstacles"), abbreviate(failover?.ineligible ?? []).map((text) => createElement("li", text)));
-  $("assumption").hidden = !failover?.successor;
+  $("assumption").hidden = !failover?.successor || failover.knows_dcs;
   setText($("crash"), failover?.successor ? failover.crash : "");
   setText($("forecast-age"), isCurrent ? `checked ${secondsSince(forecast.at)} s ago` : "");
   showSiteLosses(isCurrent && leaderOf(overview) ? forecast : {});

@@ -3,11 +3,9 @@
 import time
 from collections.abc import Iterator
 
-from regnal.configuration.problems import ConfigurationError
-from regnal.console.cluster_settings import cluster_settings
+from regnal.console.cluster_settings import cluster_settings, judged_settings
 from regnal.messages.settings import Settings
 from regnal.operations.groups import Groups
-from regnal.runtime.dcs_servers import dcs_layout
 from regnal.verdict.failover import (
     DCS_REJECTS_WRITES,
     NO_EARLY_TAKEOVER,
@@ -16,7 +14,6 @@ from regnal.verdict.failover import (
 from regnal.verdict.judge import judge_cluster
 from regnal.verdict.members import CITUS_PROBLEM, SLOT_AT_RISK
 from regnal.verdict.model import Observations, Verdict
-from regnal.verdict.published import published_responses
 from regnal.verdict.sites import SITES, site_losses
 
 _OWN_LINES = frozenset(
@@ -33,9 +30,7 @@ _OWN_LINES = frozenset(
 
 
 def judge(groups: Groups, group: int | None, write_blocker: str | None) -> Verdict:
-    observed = Observations(
-        time.time(), dcs_layout(groups.dcs), dcs_write_blocker=write_blocker
-    )
+    observed = Observations(time.time(), write_blocker)
     return judge_cluster(groups.views[group], _settings(groups, group), observed)
 
 
@@ -66,11 +61,7 @@ def describe_sites(
     groups: Groups, group: int | None, verdict: Verdict
 ) -> Iterator[str]:
     yield from (f"Sites: {one.text}" for one in verdict.findings if one.code == SITES)
-    view, ensemble = groups.views[group], dcs_layout(groups.dcs).ensemble
-    responses = published_responses(view)
-    for loss in site_losses(
-        view, _settings(groups, group), responses, ensemble, verdict
-    ):
+    for loss in site_losses(groups.views[group], _settings(groups, group), verdict):
         yield f"If {loss.site} is lost: {loss.outcome}"
 
 
@@ -86,7 +77,5 @@ def describe_verdict(verdict: Verdict) -> Iterator[str]:
 
 
 def _settings(groups: Groups, group: int | None) -> Settings:
-    try:
-        return cluster_settings(groups.scope, groups.views[group].config, group)
-    except ConfigurationError:
-        return cluster_settings(groups.scope, None, group)
+    defaults = cluster_settings(groups.scope, None, group)
+    return judged_settings(groups.views[group], defaults)

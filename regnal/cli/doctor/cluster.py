@@ -7,14 +7,14 @@ from typing import Any
 from regnal.cli.doctor.findings import DoctorFinding
 from regnal.configuration.dcs_types import DCS_TYPES, selected_dcs
 from regnal.configuration.tree import Document
+from regnal.console.cluster_settings import judged_settings
 from regnal.messages.base import Bytes
 from regnal.messages.cluster import ClusterView
 from regnal.messages.postgres import ControlData
 from regnal.messages.settings import Settings
 from regnal.verdict.judge import judge_cluster
 from regnal.verdict.members import CITUS_PROBLEM
-from regnal.verdict.model import DCSLayout, Observations
-from regnal.verdict.published import published_responses
+from regnal.verdict.model import Observations
 from regnal.verdict.sites import site_losses
 
 NO_LIMIT = -1
@@ -29,16 +29,16 @@ standby.
 
 
 def check_verdict(
-    view: ClusterView, settings: Settings, dcs: DCSLayout
+    view: ClusterView, settings: Settings, write_blocker: str | None = None
 ) -> Iterator[DoctorFinding]:
     """Report the findings of the cluster's verdict, and what the loss of a site would cause."""
-    verdict = judge_cluster(view, settings, Observations(time.time(), dcs))
+    settings = judged_settings(view, settings)
+    verdict = judge_cluster(view, settings, Observations(time.time(), write_blocker))
     for one in verdict.findings:
         # `check_groups` has these, and a cluster that is yet to be created needs no leader.
         if one.code != CITUS_PROBLEM and (view.is_initialized or view.members):
             yield DoctorFinding(one.severity, one.subject, one.text, one.remedy)
-    responses = published_responses(view)
-    for loss in site_losses(view, settings, responses, dcs.ensemble, verdict):
+    for loss in site_losses(view, settings, verdict):
         text = f"if {loss.site} is lost: {loss.outcome}"
         yield DoctorFinding("note", "sites", text, "see docs/two-sites.md")
 

@@ -10,7 +10,7 @@ import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 import click
 
@@ -50,7 +50,6 @@ from regnal.messages.cluster import ClusterView
 from regnal.operations.dcs_client import ClusterDCSClient
 from regnal.operations.errors import CommandError
 from regnal.runtime.client_options import ctl_options, dcs_options
-from regnal.runtime.dcs_servers import dcs_layout
 from regnal.runtime.options import journal_options, postgres_options, rest_options
 from regnal.runtime.preflight import validation_problems
 
@@ -128,7 +127,7 @@ def _run_checks(
     )
     yield from within_time_limit("store", check_dcs_servers(dcs_options(effective)))
     try:
-        view, groups, slowest = _read_dcs(effective, daemon)
+        view, groups, slowest, write_blocker = _read_dcs(effective, daemon)
     except CommandError as error:
         text, _, remedy = str(error).partition("; ")
         yield DoctorFinding("critical", "store", text, remedy)
@@ -138,10 +137,7 @@ def _run_checks(
     uses_rewind = effective.document["postgresql"]["use_pg_rewind"]
     yield from doctor_host.check_programs(options, uses_rewind=uses_rewind)
     yield from check_dcs_latency(slowest, effective.document)
-    layout = dcs_layout(dcs_options(effective))
-    # `fencing.lease` may shorten this member's lease, but not that of another leader.
-    settings = effective.settings.model_copy(update={"ttl": effective.document["ttl"]})
-    yield from check_verdict(view, settings, layout)
+    yield from check_verdict(view, effective.settings, write_blocker)
     yield from check_cluster(view, effective.document)
     if options.citus is not None:
         parameters = effective.document["postgresql"].get("parameters", {})
@@ -185,11 +181,19 @@ def _check_data(
             yield from check_control_data(data, effective.document["postgresql"])
 
 
-def _read_dcs(
-    effective: EffectiveConfiguration, daemon: str | None
-) -> tuple[ClusterView, dict[int, ClusterView] | None, Seconds]:
-    """Return a snapshot of the cluster, those of all Citus groups, and the duration of the
-    slowest of several DCS reads. The groups are None without Citus or without access to the DCS.
+class _DCSReading(NamedTuple):
+    view: ClusterView
+    groups: dict[int, ClusterView] | None = None
+    """All Citus groups, or None without Citus or without access to the DCS."""
+
+    slowest: Seconds = 0.0
+    """The duration of the slowest of several reads."""
+
+    write_blocker: str | None = None
+
+
+def _read_dcs(effective: EffectiveConfiguration, daemon: str | None) -> _DCSReading:
+    """Read the DCS. Raise CommandError if it does not respond.
 
     `daemon` is the product name of the daemon that runs on this host, or None if none
     runs.
@@ -204,7 +208,7 @@ def _read_dcs(
         api = api_url(effective.document["restapi"])
         members = MemberReader(api, ctl_options(effective), boottime)
         try:
-            return members.read(boottime() + MEMBER_READ_TIMEOUT), None, 0.0
+            return _DCSReading(members.read(boottime() + MEMBER_READ_TIMEOUT))
         except DCSUnavailable as error:
             raise click.ClickException(f"{error}; check the daemon's log") from error
     dcs = ClusterDCSClient(options, open_cluster_dcs, effective.settings.retry_timeout)
@@ -214,7 +218,8 @@ def _read_dcs(
         started = time.monotonic()
         view = dcs.read()
         slowest = max(slowest, time.monotonic() - started)
-    return view, None if options.group is None else dcs.read_groups(), slowest
+    groups = None if options.group is None else dcs.read_groups()
+    return _DCSReading(view, groups, slowest, dcs.find_write_blocker())
 
 
 def _print_text(

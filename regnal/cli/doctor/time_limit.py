@@ -16,7 +16,8 @@ def within_time_limit(
 ) -> Iterator[DoctorFinding]:
     """Run the generator `check` in a thread, which is abandoned after `timeout`.
 
-    Yield what it has found until then, and a warning if it has not finished.
+    Yield what it has found until then, and a warning if it has not finished. A file that cannot be
+    read ends only this check.
     """
     found: list[DoctorFinding] = []
     outcome = Future[None]()
@@ -35,7 +36,14 @@ def within_time_limit(
     thread.join(timeout)
     is_finished = outcome.done()
     yield from tuple(found)
-    if is_finished:
+    if is_finished and isinstance(error := outcome.exception(), OSError):
+        yield DoctorFinding(
+            "critical",
+            subject,
+            f"the check could not finish: {error}",
+            "run this command as the daemon's user, and check the file's owner, mode and disk",
+        )
+    elif is_finished:
         outcome.result()
     else:
         yield DoctorFinding(

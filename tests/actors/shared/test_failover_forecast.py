@@ -5,11 +5,10 @@ from typing import Any
 from regnal.actors.shared.failover_forecast import FailoverForecast, forecast_failover
 from regnal.messages.cluster import FailoverRequest, LeaderStatus, SyncState
 from regnal.messages.probes import PeerStatus
-from regnal.messages.reasons import Reason, because
+from regnal.messages.reasons import because
 from tests.actors.builders import member, settings, view
 
 LSN = 10**8
-HELD = because("FAILOVER_HELD", incident="reign-4")
 
 
 def peer(name: str, lag: int = 0, **fields: Any) -> PeerStatus:
@@ -25,19 +24,18 @@ def sync(*standbys: str, **fields: Any) -> SyncState:
 def forecast(
     *standbys: PeerStatus,
     keys: dict[str, Any] | None = None,
-    holds: dict[str, Reason] | None = None,
     sites: dict[str, str] | None = None,
     **options: Any,
 ) -> FailoverForecast:
     peers = (peer("pg1", role="primary"), *standbys)
     members = [member(one.name, site=(sites or {}).get(one.name)) for one in peers]
     cluster = view(*members, **({"status": LeaderStatus(optime=LSN)} | (keys or {})))
-    return forecast_failover(cluster, settings(**options), peers, holds or {})
+    return forecast_failover(cluster, settings(**options), peers)
 
 
 def test_the_standby_with_the_most_wal_takes_over_and_may_lack_commits() -> None:
     found = forecast(peer("pg2", 500), peer("pg3", 20))
-    assert (found.successor, found.missing_wal) == ("pg3", 20)
+    assert found.successor == "pg3"
     assert not found.keeps_commits
     assert found.takeover_after is None
 
@@ -77,9 +75,13 @@ def test_a_second_primary_prevents_the_failover() -> None:
     assert found.blocker == because("PRIMARY_STILL_RUNS", member="pg3")
 
 
-def test_only_a_member_with_as_much_wal_replaces_a_held_candidate() -> None:
-    assert forecast(peer("pg2"), peer("pg3"), holds={"pg2": HELD}).successor == "pg3"
-    assert forecast(peer("pg2"), peer("pg3", 1), holds={"pg2": HELD}).blocker == HELD
+def test_a_scheduled_candidate_that_cannot_win_the_vote_excludes_nobody() -> None:
+    request = FailoverRequest(
+        leader="pg1", candidate="pg3", scheduled_at="2030-01-01T00:00Z", revision=1
+    )
+    keys = {"failover": request, "sync": sync("pg2", "pg3", quorum=1)}
+    found = forecast(peer("pg2"), peer("pg3", 9), keys=keys, synchronous_mode="quorum")
+    assert found.successor == "pg2"
 
 
 def test_the_synchronous_standby_takes_over_and_keeps_all_commits() -> None:
@@ -105,9 +107,4 @@ def test_a_quorum_election_needs_the_other_voter() -> None:
     assert (found.successor, found.takeover_after) == ("pg2", 2)
     down = PeerStatus(name="pg3", answered=False)
     found = forecast(peer("pg2"), down, keys=keys, synchronous_mode="quorum")
-    assert (found.successor, found.blocker) == (None, because("TOO_FEW_VOTERS"))
-
-
-def test_replay_backlog_is_stated_only_if_known() -> None:
-    assert forecast(peer("pg2", 20, replayed_lsn=LSN - 500)).replay_backlog == 480
-    assert forecast(peer("pg2")).replay_backlog is None
+    assert (found.successor, found.blocker) == (None, "no_quorum")

@@ -261,13 +261,22 @@ def test_actions_that_need_the_dcs_are_disabled_with_the_reason(
         assert browser.text("#outcome") == "Unknown"
 
 
-def test_a_dcs_on_the_leaders_host_puts_the_takeover_in_doubt(browser: Browser) -> None:
+def test_only_unknown_dcs_servers_are_named_as_a_condition(browser: Browser) -> None:
     cluster = small_cluster()
-    cluster.dcs_hosts = ("pg1",)
-    with serving_cluster(cluster) as api:
+    for hosts in (cluster.dcs_hosts, ()):
+        cluster.dcs_hosts = hosts
+        with serving_cluster(cluster) as api:
+            open_console(browser, api)
+            assert browser.text("#outcome") == "Expected successor: pg2"
+            assert browser.count("#assumption[hidden]") == bool(hosts)
+
+
+def test_a_successor_on_the_leaders_host_is_in_doubt(browser: Browser) -> None:
+    view = cluster_view(leader(), standby("pg2", api_url="http://pg1:8009/patroni"))
+    with serving_cluster(FixedCluster(view)) as api:
         open_console(browser, api)
         assert browser.text("#outcome") == "A takeover by pg2 is in doubt"
-        assert "only configured address" in browser.text("#outcome-note")
+        assert "same host address" in browser.text("#outcome-note")
 
 
 @pytest.mark.slow_cases
@@ -371,7 +380,7 @@ def test_absent_member_is_shown_until_it_is_retired(browser):
 def test_no_takeover_is_promised_if_the_dcs_would_lose_its_majority(browser):
     cluster = small_cluster()
     cluster.view = without_member(cluster.view, "pg3")
-    cluster.dcs_hosts = ("pg1", "pg2", "pg3")
+    cluster.dcs_hosts, cluster.dcs_down = ("pg1", "pg2", "pg3"), ("pg3",)
     with serving_cluster(cluster) as api:
         open_console(browser, api)
         assert browser.text("#outcome") == "No takeover is expected"

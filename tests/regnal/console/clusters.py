@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -16,8 +17,8 @@ from regnal.messages.cluster import (
     SyncState,
     Tags,
 )
+from regnal.messages.contacts import DCSServer, DCSServers, UnreachableMember
 from regnal.messages.settings import Settings
-from regnal.verdict.model import DCSLayout
 from tests.actors import builders
 
 LSN = 10**9
@@ -67,6 +68,17 @@ def without_member(view: ClusterView, name: str) -> ClusterView:
     return view.model_copy(update={"members": members, "status": status})
 
 
+def etcd_on(hosts: tuple[str, ...], down: Collection[str] = ()) -> DCSServers:
+    servers = (DCSServer(name=one, host=one, works=one not in down) for one in hosts)
+    return DCSServers(product="etcd", servers=tuple(servers))
+
+
+def unreachable(*names: str, failure: Any = "silent") -> tuple[UnreachableMember, ...]:
+    return tuple(
+        UnreachableMember(name=n, failure=failure, error="refused") for n in names
+    )
+
+
 @dataclass
 class FixedCluster:
     """Members that respond as their keys describe them, and a clock that tests set."""
@@ -77,27 +89,34 @@ class FixedCluster:
     bodies: dict[tuple[str, str], str] = field(default_factory=dict)
     """Responses other than the status document, by member and path."""
 
-    systems: dict[str, str] = field(default_factory=dict)
-    """The system identifiers that differ from the `initialize` key, by member."""
-
     has_dcs: bool = True
-    dcs_hosts: tuple[str, ...] = ()
-    lacks_spare_voter: bool = False
+    dcs_hosts: tuple[str, ...] = ("etcd1", "etcd2", "etcd3")
+    """The servers that the leader reports. It reports nothing if this is empty."""
+
+    dcs_down: tuple[str, ...] = ()
     now: float = 100_000.0
     requests: int = 0
 
     def __post_init__(self) -> None:
-        self.console = ClusterConsole(
-            self._facts,
-            self.fetch,
-            lambda: self.now,
-            self.layout,
-            lambda: self.lacks_spare_voter,
-        )
+        self.console = ClusterConsole(self._facts, self.fetch, lambda: self.now)
 
-    def layout(self) -> DCSLayout:
-        hosts = self.dcs_hosts
-        return DCSLayout("etcd", hosts, hosts if len(hosts) >= 3 else ())
+    @property
+    def keys(self) -> ClusterView:
+        """Return `view` with what the daemons publish about the DCS and each other."""
+
+        def complete(one: MemberView) -> MemberView:
+            update: dict[str, Any] = {}
+            if self.unresponsive and one.name not in self.unresponsive:
+                update["unreachable"] = unreachable(*sorted(self.unresponsive))
+            if self.dcs_hosts and one.name == self.view.leader_name:
+                update["dcs_servers"] = etcd_on(self.dcs_hosts, self.dcs_down)
+            return one.model_copy(update=update)
+
+        members = tuple(map(complete, self.view.members))
+        # Without a `config` key, the verdict uses the settings that the test has chosen.
+        is_chosen = self.view.config == "{}" and self.settings != builders.settings()
+        config = None if is_chosen else self.view.config
+        return self.view.model_copy(update={"members": members, "config": config})
 
     def forecast(self) -> dict[str, Any]:
         return asyncio.run(self.console.forecast())
@@ -112,7 +131,7 @@ class FixedCluster:
         return Facts(
             member=self.settings.name,
             settings=self.settings,
-            cluster=self.view,
+            cluster=self.keys,
             store_lost_at=None if self.has_dcs else self.now,
         )
 
@@ -120,7 +139,7 @@ class FixedCluster:
         self.requests += 1
         if member.name in self.unresponsive:
             raise MemberRequestFailed("connection refused")
-        if path != "patroni?now":
+        if path != "patroni?now" or (member.name, path) in self.bodies:
             return self.bodies.get((member.name, path), "[]")
         position = "location" if member.role == "primary" else "received_location"
         return json.dumps(
@@ -128,9 +147,6 @@ class FixedCluster:
                 "state": member.state,
                 "role": member.role,
                 "timeline": member.timeline,
-                "database_system_identifier": self.systems.get(
-                    member.name, self.view.initialize
-                ),
                 "xlog": {position: member.xlog_location},
                 "tags": json.loads(member.tags.document),
                 "replication": self._senders(member),

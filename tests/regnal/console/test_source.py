@@ -5,6 +5,7 @@ import json
 
 import pytest
 
+from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.bridges.http.metrics import snapshot_metrics
 from regnal.bridges.metric import render_prometheus
 from regnal.console.cluster_settings import cluster_settings
@@ -13,20 +14,20 @@ from regnal.messages.cluster import LeaderStatus, SlotAtRisk, SlotPosition
 from tests.actors.builders import settings
 from tests.bridges.http.api_harness import primary
 from tests.regnal.console.clusters import (
+    LSN,
     FixedCluster,
     cluster_view,
     leader,
     standby,
     sync_key,
-    without_member,
 )
-from tests.regnal.events.upgrades import NEW_SYSTEM, OLD_SYSTEM, upgrade_config
+from tests.regnal.events.upgrades import NEW_SYSTEM, upgrade_config
 
 PAIR = cluster_view(leader(), standby("pg2", lag=40))
 TRIO = cluster_view(leader(), standby("pg2"), standby("pg3"))
 
 
-def test_the_forecast_uses_responses_and_not_the_keys_of_failed_members() -> None:
+def test_a_silent_member_is_no_successor() -> None:
     view = cluster_view(leader(), standby("pg2"), standby("pg3", lag=40))
     failover = FixedCluster(view, unresponsive={"pg2"}).forecast()["failover"]
     assert (failover["successor"], failover["missing_wal"]) == ("pg3", 40)
@@ -34,14 +35,20 @@ def test_the_forecast_uses_responses_and_not_the_keys_of_failed_members() -> Non
     assert failover["ineligible"] == ["pg2 did not respond"]
 
 
-def test_a_short_local_lease_says_nothing_about_another_leader() -> None:
+@pytest.mark.parametrize("name", ["pg1", "pg2"])
+def test_a_short_local_lease_does_not_change_the_forecast(name: str) -> None:
+    view = PAIR.model_copy(update={"config": '{"ttl": 30}'})
     assert (
-        FixedCluster(PAIR, settings("pg1", ttl=9)).forecast()["failover"]["within"] == 9
+        FixedCluster(view, settings(name, ttl=9)).forecast()["failover"]["within"] == 30
     )
-    assert (
-        FixedCluster(PAIR, settings("pg2", ttl=9)).forecast()["failover"]["within"]
-        == 30
-    )
+
+
+@pytest.mark.parametrize(("replayed", "backlog"), [(LSN - 500, 460), (None, None)])
+def test_the_replay_backlog_is_stated_only_if_known(replayed, backlog) -> None:
+    cluster = FixedCluster(PAIR)
+    xlog = {"received_location": LSN - 40, "replayed_location": replayed}
+    cluster.bodies["pg2", "patroni?now"] = json.dumps({"xlog": xlog})
+    assert cluster.forecast()["failover"]["replay_backlog"] == backlog
 
 
 def test_there_is_no_forecast_and_no_switchover_without_the_dcs() -> None:
@@ -82,15 +89,13 @@ def test_consequences_for_slots_and_strict_mode_are_named() -> None:
     assert "commits on pg2 may block" in strict
 
 
-@pytest.mark.parametrize(("year", "successor"), [(2001, "pg2"), (2999, None)])
-def test_a_recent_failover_blocks_the_next_one(
-    year: int, successor: str | None
-) -> None:
-    cluster = FixedCluster(PAIR, settings(min_time_between_failovers=600))
-    until = f"{year}-01-01T00:00:00+00:00"
-    incident = {"name": "reign-4", "leader": "pg1", "holds_failover_until": until}
-    cluster.bodies["pg2", "incidents?open"] = json.dumps([incident])
-    assert cluster.forecast()["failover"]["successor"] == successor
+def test_a_member_gives_its_own_reason_for_being_ineligible() -> None:
+    view = cluster_view(leader(), standby("pg2", no_failover="an incident is open"))
+    found = FixedCluster(view).forecast()["failover"]
+    assert (found["successor"], found["ineligible"]) == (
+        None,
+        ["pg2: an incident is open"],
+    )
 
 
 def test_the_backup_status_comes_from_the_leaders_metrics() -> None:
@@ -117,8 +122,8 @@ def test_backups_are_unknown_without_a_report() -> None:
 
 
 def test_no_successor_is_promised_if_the_dcs_has_no_spare_voter() -> None:
-    found = FixedCluster(TRIO, lacks_spare_voter=True).forecast()["failover"]
-    assert found["blocker"] == "etcd would lose its majority"
+    found = FixedCluster(TRIO, dcs_hosts=("PG1",)).forecast()["failover"]
+    assert found["blocker"] == "etcd would lose its majority with the leader's host"
     promises = ("successor", "alternatives", "within", "is_early", "timing", "loss")
     assert [name for name in promises if found[name]] == []
 
@@ -129,41 +134,6 @@ def test_an_unresponsive_standby_does_not_satisfy_strict_mode() -> None:
     assert FixedCluster(view, options).forecast()["failover"]["warnings"] == []
     found = FixedCluster(view, options, unresponsive={"pg3"}).forecast()
     assert "commits on pg2 may block" in found["failover"]["warnings"][0]
-
-
-@pytest.mark.parametrize("is_absent", [False, True], ids=["silent", "absent"])
-@pytest.mark.parametrize(
-    ("dcs_hosts", "blocker"),
-    [
-        ("etcd1 etcd2 etcd3", None),
-        ("pg1 pg2 etcd3", None),
-        ("pg1 pg2 pg3", "unless its server on the host of pg3 still works"),
-        ("127.0.0.1", "if its servers are the members' hosts"),
-    ],
-)
-def test_no_successor_is_promised_if_a_lost_host_had_the_spare_dcs_server(
-    dcs_hosts: str, blocker: str | None, is_absent: bool
-) -> None:
-    cluster = FixedCluster(TRIO, dcs_hosts=tuple(dcs_hosts.split()))
-    found = cluster.forecast()["failover"]
-    assert (found["successor"], found["doubt"]) == ("pg2", None)
-    if is_absent:
-        cluster.view = without_member(TRIO, "pg3")  # this ends the survey's lifetime
-    else:
-        cluster.unresponsive = {"pg3"}
-        cluster.now += SURVEY_LIFETIME
-    found = cluster.forecast()["failover"]
-    if blocker is None:
-        assert (found["successor"], found["blocker"]) == ("pg2", None)
-    else:
-        assert found["successor"] is None
-        assert blocker in found["blocker"]
-
-
-def test_a_takeover_is_in_doubt_if_the_only_dcs_address_is_the_leaders() -> None:
-    found = FixedCluster(TRIO, dcs_hosts=("PG1",)).forecast()["failover"]
-    assert found["successor"] == "pg2"
-    assert "only configured address of etcd" in found["doubt"]
 
 
 def test_a_successor_on_the_leaders_host_is_in_doubt() -> None:
@@ -185,14 +155,15 @@ def test_the_forecast_omits_the_slots_and_errors_of_the_candidates() -> None:
 def test_a_standby_with_the_data_of_the_old_version_is_no_successor(
     state: str, upgraded: str | None
 ) -> None:
-    members = leader(), standby("pg2", state=state), standby("pg3", lag=40)
-    view = cluster_view(
-        *members, config=upgrade_config("upgraded"), initialize=NEW_SYSTEM
+    config = upgrade_config("upgraded")
+    new = parse_upgrade(config).timeline
+    members = (
+        leader(timeline=new),
+        standby("pg2", state=state, timeline=new - 1),
+        standby("pg3", lag=40, timeline=new if upgraded else new - 1),
     )
-    systems = {name: OLD_SYSTEM for name in ("pg2", "pg3") if name != upgraded}
-    failover = FixedCluster(view, systems=systems).forecast()["failover"]
-    assert failover["successor"] == upgraded
-    assert "pg2 cannot take over, because it is held back" in failover["ineligible"][0]
+    view = cluster_view(*members, config=config, initialize=NEW_SYSTEM)
+    assert FixedCluster(view).forecast()["failover"]["successor"] == upgraded
 
 
 @pytest.mark.parametrize(

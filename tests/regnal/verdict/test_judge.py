@@ -7,18 +7,25 @@ import pytest
 from regnal.bridges.metric import render_prometheus
 from regnal.cli.doctor.cluster import check_verdict
 from regnal.console.cluster_settings import cluster_settings
-from regnal.messages.cluster import KnownMember, LeaderStatus, MemberRisk
+from regnal.messages.cluster import (
+    FailoverRequest,
+    KnownMember,
+    LeaderStatus,
+    MemberRisk,
+)
 from regnal.verdict.judge import judge_cluster
-from regnal.verdict.model import DCSLayout, Observations
+from regnal.verdict.model import Observations
 from tests.actors.builders import settings
 from tests.regnal.cli.ctl.runs import Ctl, dcs_with
 from tests.regnal.console.clusters import (
     LSN,
     FixedCluster,
     cluster_view,
+    etcd_on,
     leader,
     standby,
     sync_key,
+    unreachable,
 )
 
 HOSTS = ("10.0.0.1", "10.0.0.2", "10.0.0.3")
@@ -30,7 +37,7 @@ def url(number):
     return f"http://10.0.0.{number}:8008/patroni"
 
 
-def cluster(*standbys, known=3, dcs=HOSTS, options=SAMPLE, **of_leader):
+def cluster(*standbys, known=3, dcs=HOSTS, down=(), options=SAMPLE, **of_leader):
     """Return pg1 and these standbys, each on its own host, of `known` members."""
     members = [
         leader(api_url=url(1), conn_url=None, **of_leader),
@@ -41,11 +48,11 @@ def cluster(*standbys, known=3, dcs=HOSTS, options=SAMPLE, **of_leader):
     sync = sync_key(*names, quorum=max(0, len(names) - 1), takeover_after=2)
     status = LeaderStatus(optime=LSN, roster=tuple(roster))
     view = cluster_view(*members, sync=sync, status=status)
-    return FixedCluster(view, settings(**options), dcs_hosts=dcs)
+    return FixedCluster(view, settings(**options), dcs_hosts=dcs, dcs_down=down)
 
 
 def judged(fixed):
-    return judge_cluster(fixed.view, fixed.settings, Observations(0, fixed.layout()))
+    return judge_cluster(fixed.keys, fixed.settings, Observations(0))
 
 
 def codes(fixed):
@@ -64,20 +71,20 @@ def test_a_complete_cluster_is_safe():
 
 
 def test_every_view_says_that_one_of_three_hosts_is_down():
-    fixed = cluster(2)
+    fixed = cluster(2, down=HOSTS[2:])
     verdict = judged(fixed)
     assert (verdict.level, codes(fixed)) == (
         "at_risk",
-        ["MEMBER_ABSENT", "DCS_MAJORITY"],
+        ["MEMBER_ABSENT", "DCS_SERVER_DOWN", "DCS_MAJORITY"],
     )
     assert str(verdict.leader_loss) == "no automatic failover"
-    reason = verdict.findings[1].text
+    reason = verdict.findings[2].text
     assert reason.startswith("etcd would lose its majority")
 
     assert f'regnal_takeover_possible{{why="{reason}"}} 0' in metrics(fixed)
     assert "regnal_cluster_verdict{} 1" in metrics(fixed)
     assert 'regnal_cluster_finding{code="MEMBER_ABSENT"' in metrics(fixed)
-    doctor = check_verdict(fixed.view, fixed.settings, fixed.layout())
+    doctor = check_verdict(fixed.keys, fixed.settings)
     assert [one.text for one in doctor] == [one.text for one in verdict.findings]
     overview = fixed.console.details()
     assert overview["verdict"]["level"] == "at_risk"
@@ -85,22 +92,100 @@ def test_every_view_says_that_one_of_three_hosts_is_down():
     assert fixed.forecast()["failover"]["blocker"] == reason
 
 
+DEDICATED = ("10.0.1.1", "10.0.1.2", "10.0.1.3")
+
+
 @pytest.mark.parametrize(
-    ("standbys", "known", "dcs", "loses_majority"),
+    ("standbys", "dcs", "down", "loses_majority"),
     [
-        ((2,), 2, HOSTS, False),  # the third host is a witness
-        ((2,), 3, ("10.0.1.1", "10.0.1.2", "10.0.1.3"), False),
-        ((2,), 3, ("10.0.1.1", "10.0.0.2", "10.0.0.3"), False),
-        ((2, 3), 4, HOSTS, False),
-        ((2,), 3, ("127.0.0.1",), True),
-        ((2,), 2, ("127.0.0.1",), False),  # it may be an agent, so this is only a note
-        ((2, 3), 3, ("10.0.0.1", "10.0.0.1", "10.0.0.2"), True),
+        ((2,), HOSTS, (), False),  # an absent member says nothing about its server
+        ((2, 3), HOSTS, HOSTS[2:], True),  # nor does a present one
+        ((2, 3), DEDICATED, DEDICATED[2:], False),
+        ((2, 3), (*HOSTS, *DEDICATED[:2]), HOSTS[2:], False),
+        ((2, 3), HOSTS[:1], (), True),
+        ((2, 3), HOSTS[1:2], (), False),
+        ((2, 3), ("10.0.0.1", "10.0.0.1", "10.0.0.2"), (), True),
     ],
 )
-def test_only_the_servers_on_lost_hosts_count(standbys, known, dcs, loses_majority):
-    fixed = cluster(*standbys, known=known, dcs=dcs)
+def test_only_the_reported_servers_count(standbys, dcs, down, loses_majority):
+    fixed = cluster(*standbys, dcs=dcs, down=down)
+    assert ("DCS_SERVER_DOWN" in codes(fixed)) == bool(down)
     assert ("DCS_MAJORITY" in codes(fixed)) == loses_majority
     assert judged(fixed).leader_loss.has_failover != loses_majority
+
+
+def test_retiring_a_member_does_not_retire_its_dcs_server():
+    assert "DCS server" in judged(cluster(2)).findings[0].remedy
+    fixed = cluster(2, down=HOSTS[2:], options={**SAMPLE, "retired_members": ("pg3",)})
+    assert codes(fixed) == ["DCS_SERVER_DOWN", "DCS_MAJORITY"]
+
+
+def test_unknown_dcs_servers_are_a_condition_of_the_promise():
+    verdict = judged(cluster(2, 3, dcs=()))
+    assert [one.code for one in verdict.findings] == ["DCS_SERVERS_UNKNOWN"]
+    assert str(verdict.leader_loss).endswith("must keep its majority (unknown)")
+
+
+def changed(fixed, **members):
+    """Return the cluster with these fields in the keys of these members."""
+    keys = (m.model_copy(update=members.get(m.name, {})) for m in fixed.view.members)
+    fixed.view = fixed.view.model_copy(update={"members": tuple(keys)})
+    return fixed
+
+
+def test_the_worst_report_applies_under_a_leader_that_publishes_none():
+    fixed = changed(
+        cluster(2, 3, dcs=(), hlc=None),
+        pg2={"dcs_servers": etcd_on(HOSTS)},
+        pg3={"dcs_servers": etcd_on(HOSTS, HOSTS[1:2])},
+    )
+    assert codes(fixed) == ["DCS_SERVER_DOWN", "DCS_MAJORITY"]
+
+
+@pytest.mark.parametrize(
+    ("update", "severity"), [({"is_local": True}, "warning"), ({"host": None}, "note")]
+)
+def test_a_server_under_another_name_may_be_on_the_leaders_host(update, severity):
+    dcs = etcd_on(DEDICATED, DEDICATED[2:])
+    servers = (dcs.servers[0].model_copy(update=update), *dcs.servers[1:])
+    report = dcs.model_copy(update={"servers": servers})
+    _, found = judged(cluster(2, 3, dcs=(), dcs_servers=report)).findings
+    assert (found.code, found.severity) == ("DCS_MAJORITY", severity)
+
+
+@pytest.mark.parametrize(
+    ("failure", "has_failover"),
+    [("silent", False), ("address", False), ("certificate", False), ("password", True)],
+)
+def test_voters_that_cannot_use_each_others_api_are_reported(failure, has_failover):
+    fixed = changed(
+        cluster(2, 3),
+        pg2={"unreachable": unreachable("pg3", failure=failure)},
+        pg3={"unreachable": unreachable("pg2", failure=failure)},
+    )
+    assert codes(fixed).count("MEMBER_UNREACHABLE") == 2
+    assert judged(fixed).leader_loss.has_failover == has_failover
+
+
+@pytest.mark.parametrize(
+    ("accusers", "code"), [("pg2", "MEMBER_UNREACHABLE"), ("pg2 pg3", "LEADER_SILENT")]
+)
+def test_the_leader_is_silent_only_if_no_standby_reaches_it(accusers, code):
+    reports = {name: {"unreachable": unreachable("pg1")} for name in accusers.split()}
+    assert codes(changed(cluster(2, 3), **reports)) == [code]
+
+
+def test_an_open_console_does_not_change_the_verdict():
+    """The responses of one survey are not simultaneous, so any standby can seem to lag."""
+    request = FailoverRequest(
+        leader="pg1", candidate="pg3", scheduled_at="2999-01-01T00:00Z", revision=1
+    )
+    fixed = cluster(2, 3)
+    fixed.view = fixed.view.model_copy(update={"failover": request})
+    lagging = {"state": "running", "xlog": {"received_location": LSN - 8}}
+    fixed.bodies["pg3", "patroni?now"] = json.dumps(lagging)
+    assert fixed.forecast()["failover"]["successor"] == "pg3"
+    assert fixed.console.details()["verdict"]["level"] == "safe"
 
 
 def test_a_retired_member_is_not_missed():
@@ -113,7 +198,7 @@ def test_a_retired_member_is_not_missed():
 def test_a_retained_slot_shows_the_member_that_patroni_has_lost():
     status = LeaderStatus(optime=LSN, retain_slots=("pg1", "pg_2", "pg3"))
     view = cluster_view(leader(), standby("pg-2"), status=status)
-    verdict = judge_cluster(view, settings(), Observations(0, DCSLayout()))
+    verdict = judge_cluster(view, settings(), Observations(0))
     assert [one.name for one in verdict.absent] == ["pg3"]
 
 

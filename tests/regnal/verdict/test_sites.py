@@ -11,7 +11,6 @@ from regnal.runtime.dynamic_validation import dynamic_configuration_error
 from regnal.runtime.dynamic_warnings import dynamic_configuration_warnings
 from regnal.verdict.judge import judge_cluster
 from regnal.verdict.model import Observations
-from regnal.verdict.published import published_responses
 from regnal.verdict.sites import site_losses
 from tests.actors.builders import settings
 from tests.regnal.cli.ctl.runs import Ctl, dcs_with
@@ -22,14 +21,13 @@ from tests.regnal.console.clusters import (
     standby,
     stretched_cluster,
     sync_key,
-    without_member,
 )
 
 REMOTE = sync_key("pg3", takeover_after=2)
 
 
 def site_findings(cluster):
-    found = check_verdict(cluster.view, cluster.settings, cluster.layout())
+    found = check_verdict(cluster.keys, cluster.settings)
     return [one for one in found if one.subject == "sites"]
 
 
@@ -168,13 +166,13 @@ def test_only_a_lag_that_the_replica_reports_prevents_the_failover(
     replica = standby("pg2", lag=1 << 24, site="west", no_failover=no_failover)
     view = cluster_view(leader(site="east"), replica)
     verdict = judge_cluster(view, settings(), Observations(0))
-    east, _ = site_losses(view, settings(), published_responses(view), (), verdict)
+    east, _ = site_losses(view, settings(), verdict)
     assert east.outcome.startswith(outcome)
 
 
 def test_the_leaders_site_has_no_failover_if_its_host_has_none():
     cluster = stretched_cluster("east west north", sync_key("pg2"))
     cluster.dcs_hosts = ("pg1", "pg2", "pg3")
-    cluster.view = without_member(cluster.view, "pg3")
-    east, _ = cluster.forecast()["sites"]
+    cluster.dcs_down = ("pg3",)
+    east, *_ = cluster.forecast()["sites"]
     assert east["outcome"].startswith("no automatic failover")

@@ -19,7 +19,6 @@ from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
 from regnal.operations.dcs_client import ClusterDCSClient
 from regnal.operations.errors import CommandError
-from regnal.runtime.dcs_servers import dcs_layout
 
 logger = logging.getLogger(__name__)
 
@@ -37,13 +36,10 @@ class ClusterMonitor:
         self.scope = scope
         self.group = dcs.options.group
         self.facts = Facts(member="")
-        layout = dcs_layout(dcs.options)
+        self._write_blocker: str | None = None
+        self._alarms_due_at: Instant = 0.0
         self.console = ClusterConsole(
-            lambda: self.facts,
-            fetch,
-            boottime,
-            lambda: layout,
-            dcs.lacks_spare_voter,
+            lambda: self.facts, fetch, boottime, lambda: self._write_blocker
         )
         self._dcs = dcs
         self._read_at: Instant | None = None
@@ -134,7 +130,10 @@ class ClusterMonitor:
             settings = self.facts.settings or cluster_settings(self.scope, None)
             self._error = f"The dynamic configuration is invalid: {error}"
         self.facts = Facts(member="", settings=settings, cluster=view)
-        self._read_at = boottime()
+        self._read_at = now = boottime()
+        if now >= self._alarms_due_at:
+            self._alarms_due_at = now + settings.loop_wait
+            self._write_blocker = self._dcs.find_write_blocker()
 
     def _fail(self, error: str) -> None:
         self._error = error

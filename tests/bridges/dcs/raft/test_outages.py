@@ -674,9 +674,19 @@ def test_unconfirmed_release_leads_to_a_new_session(
     assert dcs.withdraw_hand_over("ours", "theirs", deadline_in()).granted
 
 
-def test_two_of_three_voters_leave_no_spare(start: StartNodes) -> None:
+def test_a_lost_voter_is_reported(start: StartNodes) -> None:
     first, _, third = start()
     dcs = open_dcs_on(first, "pg1")
-    wait_for("a spare voter", lambda: not dcs.lacks_spare_voter())
+
+    def has_working(count: int) -> bool:
+        found = dcs.check_servers(1.0)
+        servers = (
+            sorted((one.works, one.is_local) for one in found.servers) if found else []
+        )
+        return servers == [(False, False)] * (3 - count) + [(True, False)] * (
+            count - 1
+        ) + [(True, True)]
+
+    wait_for("three working voters", lambda: has_working(3))
     third.shut_down()
-    wait_for("the loss of the spare voter", dcs.lacks_spare_voter)
+    wait_for("the loss of one", lambda: has_working(2))

@@ -1,0 +1,1 @@
+"""Check the DCS servers and the other members, for the verdict."""
