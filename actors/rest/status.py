@@ -339,7 +339,7 @@ def _backup_metrics(own: MemberStatus) -> dict[str, float | str]:
     if own.postgres is None or not own.postgres.is_primary:
         return {}
     values: dict[str, float | str] = {}
-    if own.postgres.unarchived is not None:
+    if own.postgres.unarchived is not None and own.postgres.is_accepting:
         values["regnal_archiving_fails"] = int(own.postgres.unarchived != "")
     if own.backups is not None:
         problem = backup_problem(own)

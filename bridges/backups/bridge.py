@@ -112,6 +112,9 @@ class BackupsBridge:
                     observed = self._check(watched)
                 except Cancelled:
                     return
+                except Exception:  # top level of the thread
+                    logger.exception("Could not check the backups; will retry.")
+                    observed = BackupsObserved(error="internal error")
                 self._emitter.emit(observed)
                 is_healthy = observed.problem(watched.max_age) is None
                 delay = CHECK_INTERVAL if is_healthy else RECHECK_INTERVAL

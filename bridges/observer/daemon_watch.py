@@ -56,12 +56,12 @@ class DaemonWatch:
 
     def _run(self) -> None:
         while not self._stopping.wait(POLL_INTERVAL):
+            results: tuple[DaemonResponse, ...] = ()
             try:
                 results = asyncio.run(self._query_all(self._addresses()))
                 self._on_round()
             except Exception:  # top level of the thread
                 logger.exception("Could not query the daemons; will retry.")
-                continue
             if results != self._last:
                 self._last = results
                 self._emitter.emit(DaemonsAsked(daemons=results))

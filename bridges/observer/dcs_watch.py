@@ -76,6 +76,9 @@ class DCSWatch:
                         )
                 except Exception:  # top level of the thread
                     logger.exception("Could not read the DCS; will retry.")
+                    self._views.record_failure(
+                        "internal error of the observer", is_denied=False
+                    )
 
         return threading.Thread(target=run, name=name, daemon=True)
 

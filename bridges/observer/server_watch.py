@@ -138,6 +138,9 @@ class ServerWatch:
             except Exception:  # top level of the thread
                 logger.exception("Could not query PostgreSQL status; will retry.")
                 self._close()
+                if self._last.is_accepting:
+                    self._last = self._as_unresponsive()
+                    self._emitter.emit(PostgresObserved(status=self._last))
             is_first = False
             if self._wait():
                 break
@@ -300,6 +303,9 @@ class ServerWatch:
             text in error for text in NOT_LISTENING_ERRORS
         ):
             return ABSENT
+        return self._as_unresponsive()
+
+    def _as_unresponsive(self) -> PostgresStatus:
         return self._last.model_copy(update={"process": "unresponsive"})
 
     def _report_stopping(self, *, is_smart: bool = False) -> None:

@@ -5,13 +5,13 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from regnal.actors.facts import Facts
-from regnal.actors.rest.cluster import cluster_document
+from regnal.actors.rest.cluster import cluster_document, without_leader
 from regnal.bridges.metric import Measurement, Metric, Sample
 from regnal.journal.hlc import format_wall_time
-from regnal.messages.base import JsonText, MemberName, Message
+from regnal.messages.base import JsonText, MemberName, Message, WallTime
 from regnal.messages.cluster import ClusterView
 from regnal.messages.envelope import Envelope, PartName
-from regnal.messages.observer import DaemonResponse, DaemonsAsked
+from regnal.messages.observer import DaemonResponse, DaemonsAsked, ServerStopping
 from regnal.messages.postgres import PostgresStatus
 from regnal.messages.settings import Settings
 
@@ -72,15 +72,21 @@ class ObserverStatusSource:
         self._details = details
         self._measurements = measurements
         self._daemons: tuple[DaemonResponse, ...] = ()
+        self._stopping: WallTime | None = None
+        """The start time of the last postmaster that began to shut down."""
 
     def receive(
         self, part: PartName, envelope: Envelope[Message], step: object
     ) -> None:
-        """Store the latest results of querying the members (see
+        """Store the observations that are no facts (see
         `regnal.runtime.bus.Listener`).
         """
         if isinstance(envelope.message, DaemonsAsked):
             self._daemons = envelope.message.daemons
+        elif isinstance(envelope.message, ServerStopping) and (
+            status := self._postgres
+        ):
+            self._stopping = status.postmaster_started_at
 
     def overview(self) -> JsonText:
         return json.dumps(
@@ -112,18 +118,19 @@ class ObserverStatusSource:
         view = self.view()
         if view is None:
             return json.dumps({"members": [], "scope": self._settings.scope})
-        return cluster_document(view, self._settings)
+        shown = view if self._is_dcs_reachable else without_leader(view)
+        return cluster_document(shown, self._settings)
 
     def incidents(self) -> JsonText:
         return json.dumps(self._incidents())
 
     def measurements(self) -> Sequence[Measurement]:
-        facts, status = self._facts(), self._postgres
-        leader, members = facts.leader, facts.cluster.members if facts.cluster else ()
+        view = self.view() if self._is_dcs_reachable else None
+        leader, members = (view.leader_name, view.members) if view else (None, ())
         listed = self._listed()
         severities = sorted({"outage", *(one["weight"] for one in listed)})
         outage = next((one for one in listed if one["outage"]), None)
-        accepts = status is not None and status.is_accepting
+        accepts = self._local_status()["state"] == "running"
         return (
             Measurement(
                 _LEADER, [_member_sample(m.name, m.name == leader) for m in members]
@@ -182,8 +189,10 @@ class ObserverStatusSource:
         if status is None or status.process == "absent":
             return {"state": "stopped"}
         roles = {True: "replica", False: "primary", None: "unknown"}
+        state = "running" if status.is_accepting else status.process
+        is_stopping = self._stopping and self._stopping == status.postmaster_started_at
         return {
-            "state": "running" if status.process == "accepting" else status.process,
+            "state": "stopping" if is_stopping else state,
             "role": roles[status.in_recovery],
             "server_version": status.server_version,
         }

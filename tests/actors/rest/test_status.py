@@ -629,6 +629,14 @@ def test_primary_metrics_include_backups() -> None:
     assert "regnal_archiving_fails" not in metrics(replica().receive(BackupsObserved()))
 
 
+def test_an_unresponsive_server_shows_none_of_its_last_values_as_current() -> None:
+    known = leader().receive(primary(unarchived=""))
+    assert metrics(known)["regnal_archiving_fails"] == 0
+    silent = known.receive(primary(unarchived="", process="unresponsive"))
+    assert not {"regnal_archiving_fails", "patroni_xlog_location"} & {*metrics(silent)}
+    assert "xlog" not in json.loads(status_document(silent.state))
+
+
 @pytest.mark.parametrize("affects_every_client", [True, False])
 def test_health_checks_fail_only_if_no_client_can_log_in(
     affects_every_client: bool,

@@ -72,6 +72,18 @@ def test_own_wal_of_the_newest_backup_is_given_time_to_arrive(
     assert (observed.lacks_wal_after == segment) == is_reported
 
 
+def test_an_internal_error_makes_the_backups_unknown(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(CustomTool, "backups", lambda _: 1 / 0)
+    emitter = RecordingEmitter()
+    bridge = BackupsBridge(watch_settings(":"), emitter, first_check_delay=0)
+    bridge.start()
+    observed = emitter.next()
+    bridge.stop()
+    assert observed == BackupsObserved(error="internal error")
+
+
 def test_stop_does_not_wait_for_a_hung_tool(tmp_path: Path) -> None:
     started = tmp_path / "began"
     emitter = RecordingEmitter()

@@ -6,6 +6,7 @@ from contextlib import closing
 import psycopg2
 import pytest
 
+from regnal.bridges.checks import bridge as checks_bridge
 from regnal.bridges.checks import collations, server
 from regnal.bridges.checks.bridge import ChecksBridge
 from regnal.bridges.checks.server import ServerChecks
@@ -147,9 +148,31 @@ def test_wraparound_is_announced_and_then_reported_exactly(new_member):
         sql(member.options, "SELECT txid_current()")
 
 
+def test_checks_that_keep_failing_are_a_risk(primary, monkeypatch):
+    monkeypatch.setattr(checks_bridge, "RETRY_INTERVAL", 0.05)
+    monkeypatch.setattr(checks_bridge, "SETTLE_TIME", 0.05)
+    monkeypatch.setattr(server, "DATABASES_QUERY", "TABLE databases")
+    bridge = ChecksBridge(primary.bridge.server, (), primary.emitter, lambda: None)
+    bridge.note_status(primary.observe())
+    bridge.start()
+
+    def is_unchecked(one):
+        return checks_bridge.UNCHECKED in one.message.risks
+
+    try:
+        primary.emitter.wait_for(RisksChecked, is_unchecked, "the risk")
+        before = len(primary.emitter.emitted)
+        monkeypatch.setattr(server, "DATABASES_QUERY", "SELECT WHERE false")
+        primary.emitter.wait_for(
+            RisksChecked, lambda one: not is_unchecked(one), "its end", before
+        )
+    finally:
+        bridge.stop()
+
+
 @pytest.mark.slow
 def test_reload_starts_a_round_whose_result_is_reported(primary):
-    bridge = ChecksBridge(primary.bridge.server, (), primary.emitter)
+    bridge = ChecksBridge(primary.bridge.server, (), primary.emitter, lambda: None)
     sql(primary.options, "ALTER SYSTEM SET shared_preload_libraries = absent")
     bridge.note_status(primary.observe())
     bridge.start()

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from regnal.bridges.observer import server_watch
 from regnal.bridges.observer.server_watch import ServerWatch
 from regnal.bridges.postgres.process.pid_file import find_postmaster
 from regnal.messages.observer import ServerStopping
@@ -75,6 +76,21 @@ def test_a_single_user_backend_is_not_watched(
         seen: RecordingEmitter = request.getfixturevalue("seen")
         first, _ = seen.wait_for(PostgresObserved, lambda _: True, "a status")
     assert first.status.postmaster_pid is None
+
+
+def test_an_internal_error_does_not_keep_the_last_good_status(seen, monkeypatch):
+    def wait_until(state):
+        seen.wait_for(
+            PostgresObserved, lambda one: process_state(one) == state, state, before
+        )
+
+    before = 0
+    wait_until("accepting")
+    monkeypatch.setattr(server_watch, "parse_status_result", lambda *_: 1 / 0)
+    wait_until("unresponsive")
+    before = len(seen.emitted)
+    monkeypatch.undo()
+    wait_until("accepting")
 
 
 def test_smart_shutdown_is_reported_although_the_session_still_works(primary, seen):
