@@ -117,12 +117,14 @@ def _synchronous_findings(view: ClusterView, settings: Settings) -> Iterator[Fin
     if available < required:
         # Only the leader knows whether they wait: a standby confirms without its daemon.
         effect = "can block" if is_strict else "have fewer copies than configured"
+        if view.leader_member and view.leader_member.obstacle == "standbys":
+            effect = "are blocked"
         yield Finding(
             "TOO_FEW_SYNCHRONOUS_STANDBYS",
             "critical" if is_strict else "warning",
             "synchronous mode",
             f"only {counted}: commits {effect}",
-            "add replicas, or start those that are down",
+            "add replicas, or restore those that are down or cut off",
         )
     elif available == required and is_strict:
         yield Finding(
