@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from regnal.actors.facts import Facts
 from regnal.actors.rest.candidates import candidates_document
 from regnal.actors.rest.cluster import leader_position
+from regnal.actors.shared.lease import OwnLease
 from regnal.actors.shared.stale_status import for_display
 from regnal.actors.shared.upstreams import configured_upstream
 from regnal.bridges.interface import Clock
@@ -22,6 +23,7 @@ from regnal.console.verdict_outputs import verdict_document, verdict_metrics
 from regnal.messages.base import Instant, JsonText, MemberName, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
+from regnal.messages.settings import Settings
 from regnal.verdict.judge import WITHOUT_DCS, judge_cluster
 from regnal.verdict.model import Observations, Verdict
 from regnal.verdict.writes import Writes, write_availability
@@ -58,8 +60,8 @@ class ClusterConsole:
         clock: Clock,
         write_blocker: Callable[[], str | None] = lambda: None,
     ) -> None:
-        """`facts` must be fast and thread-safe. Only its settings, DCS snapshot and DCS
-        reachability are used. `write_blocker` gives `Observations.dcs_write_blocker`.
+        """`facts` must be fast and thread-safe. Only its settings, lease, DCS snapshot and
+        DCS reachability are used. `write_blocker` gives `Observations.dcs_write_blocker`.
         """
         self._write_blocker = write_blocker
         self._facts = facts
@@ -141,6 +143,8 @@ class ClusterConsole:
     def _judge(self, facts: Facts) -> Verdict:
         view, settings = facts.cluster, facts.settings
         if view is None or settings is None or facts.store_lost_at is not None:
+            return WITHOUT_DCS
+        if _has_missed_renewal(facts.lease, settings, self._clock()):
             return WITHOUT_DCS
         observed = Observations(time.time(), self._write_blocker())
         return judge_cluster(view, judged_settings(view, settings), observed)
@@ -235,6 +239,16 @@ _EMPTY_FORECAST: dict[str, Any] = {
 
 def _membership(view: ClusterView) -> _Membership:
     return _Membership(view.leader_name, frozenset(one.name for one in view.members))
+
+
+def _has_missed_renewal(lease: OwnLease, settings: Settings, now: Instant) -> bool:
+    """Return True if the leader's snapshot is old, although it has not noted a loss of the DCS.
+    The actors of a starved daemon can be far behind its REST API.
+    """
+    if lease.until is None:
+        return False
+    renewed_at = lease.until - (lease.ttl or settings.ttl)
+    return now > renewed_at + settings.loop_wait + settings.retry_timeout
 
 
 def _current_view(facts: Facts) -> ClusterView | None:

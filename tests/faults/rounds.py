@@ -96,7 +96,7 @@ REBUILD = "postgresql.remove_data_directory_on_diverged_timelines"
 
 ROWS = "SELECT id FROM regnal_rows"
 
-JOURNAL_GAPS = ("JOURNAL_GAP",)
+JOURNAL_GAPS = ("JOURNAL_GAP", "JOURNAL_STOPPED")
 
 
 @dataclass
@@ -399,7 +399,7 @@ class FaultRun:
         ]
         has_gap = any(found.code in JOURNAL_GAPS for found in investigation.problems)
         one.note(check_reports(outages, reports, has_stopped_journal=has_gap))
-        one.note(check_verdicts(outages, samples, self._lab.timings.ttl))
+        one.note(check_verdicts(outages, samples, self._lab.timings))
         one.note(check_health(history, samples))
         for interval in self._by_hand:
             if interval.since > started + offset:

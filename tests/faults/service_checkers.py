@@ -9,6 +9,7 @@ from itertools import groupby, pairwise
 from math import inf
 from typing import Literal, NamedTuple
 
+from benchmarks.cluster import Timings
 from regnal.messages.availability import REPORT_AFTER
 from regnal.messages.incidents import OutageAccuracy
 from regnal.replay.explain.report import IncidentTold
@@ -28,7 +29,7 @@ NOTICE_TIME = 5.0
 
 CONNECTION_LIMIT = ("too many clients", "remaining connection slots")
 
-Limit = Literal["leader_key_remains", "journal_stopped"]
+Limit = Literal["leader_key_remains", "dcs_loss_unnoticed", "journal_stopped"]
 """A documented reason why Regnal cannot know what the clients saw (docs/testing.md)."""
 
 
@@ -155,7 +156,7 @@ def check_second_primary(
 
 
 def check_verdicts(
-    outages: Sequence[Outage], samples: Sequence[StatusSample], ttl: float
+    outages: Sequence[Outage], samples: Sequence[StatusSample], timings: Timings
 ) -> Iterator[Mismatch]:
     """Find the members that called the cluster safe well into an outage."""
     for (since, until), leader in outages:
@@ -163,10 +164,14 @@ def check_verdicts(
         is_key_stale = any(_is_cut_off(one) for one in during if one.member == leader)
         for member, safe in _safe_samples(during, Period(since + NOTICE_TIME, until)):
             late = safe[-1].began - since
-            is_excused = is_key_stale and member != leader and late < ttl + NOTICE_TIME
+            limit: Limit = "leader_key_remains"
+            allowed = timings.ttl + TOLERANCE
+            if member == leader:
+                limit = "dcs_loss_unnoticed"
+                allowed = timings.loop_wait + timings.retry_timeout + TOLERANCE
             yield Mismatch(
                 f"{member} called the cluster safe {late:.1f} s into an outage",
-                "leader_key_remains" if is_excused else None,
+                limit if is_key_stale and late < allowed else None,
             )
 
 

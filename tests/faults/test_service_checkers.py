@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.faults.checkers import WritableInterval
+from tests.faults.lab import SHORT_TIMINGS
 from tests.faults.service_checkers import (
     Outage,
     ReportedOutage,
@@ -20,7 +21,6 @@ from tests.faults.test_checkers import operation
 from tests.oracle.truth import Period
 
 OUTAGE = Outage(Period(100, 150), "pg1")
-TTL = 20
 
 DENIED = 'FATAL:  could not open file "global/pg_filenode.map": Permission denied'
 FULL = "FATAL:  remaining connection slots are reserved"
@@ -127,12 +127,14 @@ def test_stopped_journal_excuses_no_false_report(reports, limit):
             ["leader_key_remains"],
         ),
         ("pg2", 126, sample("pg1", 110, 0), ["fails"]),
-        ("pg1", 106, sample("pg1", 110, 0), ["fails"]),
+        ("pg1", 106, sample("pg1", 110, 200), ["fails"]),
+        ("pg1", 106, sample("pg1", 110, 0), ["dcs_loss_unnoticed"]),
+        ("pg1", 110, sample("pg1", 112, 0), ["fails"]),
     ],
 )
 def test_verdict_is_not_safe_during_an_outage(member, at, leader, limits):
     samples = [sample(member, at, is_safe=True), leader]
-    assert limits_of(check_verdicts([OUTAGE], samples, TTL)) == limits
+    assert limits_of(check_verdicts([OUTAGE], samples, SHORT_TIMINGS)) == limits
 
 
 @pytest.mark.parametrize(("at", "passes"), [(4, True), (6, False), (31, True)])

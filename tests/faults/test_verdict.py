@@ -46,12 +46,18 @@ def test_a_lost_member_is_absent_until_it_is_retired():
         )
         scenario.wait("the new leader", lambda: scenario.leader() is standby)
         scenario.wait_for_commits()
+        scenario.wait("its report", lambda: reports('code="DCS_MAJORITY"'))
         listed = scenario.ctl("list")
         assert f" - {lost.name}: is absent" in listed
         assert "If the leader's host is lost: no automatic failover" in listed
 
+        # etcd still counts the server of a retired member.
+        scenario.ctl("edit-config", "--force", "-s", f"retired_members=[{lost.name}]")
+        scenario.wait("the retirement", lambda: not reports('code="MEMBER_ABSENT"'))
+        assert reports('code="DCS_SERVER_DOWN"')
+        assert "host is lost: no automatic failover" in scenario.ctl("list")
+
         lab.network.heal()
         lab.servers.clear_faults()
-        scenario.ctl("edit-config", "--force", "-s", f"retired_members=[{lost.name}]")
         scenario.wait("a safe cluster", is_safe)
         assert lost.name not in scenario.ctl("list").partition("Last change")[0]

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from regnal.actors.facts import Facts
+from regnal.actors.shared.lease import OwnLease
 from regnal.bridges.http.member_client import MemberRequestFailed
 from regnal.console.source import ClusterConsole
 from regnal.messages.cluster import (
@@ -90,6 +91,7 @@ class FixedCluster:
     """Responses other than the status document, by member and path."""
 
     has_dcs: bool = True
+    lease: OwnLease = field(default_factory=OwnLease)
     dcs_hosts: tuple[str, ...] = ("etcd1", "etcd2", "etcd3")
     """The servers that the leader reports. It reports nothing if this is empty."""
 
@@ -132,6 +134,7 @@ class FixedCluster:
             member=self.settings.name,
             settings=self.settings,
             cluster=self.keys,
+            lease=self.lease,
             store_lost_at=None if self.has_dcs else self.now,
         )
 

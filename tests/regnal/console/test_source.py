@@ -5,6 +5,7 @@ import json
 
 import pytest
 
+from regnal.actors.shared.lease import OwnLease
 from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.bridges.http.metrics import snapshot_metrics
 from regnal.bridges.metric import render_prometheus
@@ -62,6 +63,16 @@ def test_there_is_no_forecast_and_no_switchover_without_the_dcs() -> None:
     blocked = cluster.console.details()["blocked_actions"]
     assert blocked["switchover"] == "the DCS is unreachable"
     assert "restart" not in blocked
+
+
+@pytest.mark.parametrize(("age", "is_known"), [(19, True), (21, False)])
+def test_leader_that_has_missed_a_renewal_does_not_judge_its_old_snapshot(
+    age: int, is_known: bool
+) -> None:
+    cluster = FixedCluster(PAIR)
+    cluster.lease = OwnLease(until=cluster.now - age + 30, ttl=30)
+    codes = {one["code"] for one in cluster.console.details()["verdict"]["findings"]}
+    assert ("DCS_UNREACHABLE" not in codes) == is_known
 
 
 def test_clients_share_a_survey_until_it_is_old_or_the_leader_changes() -> None:
