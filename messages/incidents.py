@@ -85,17 +85,12 @@ OutageAccuracy = Literal["measured", "approximate", "at_most", "at_least"]
 """How the stated duration of an outage relates to the real one."""
 
 
-def format_outage_duration(
-    seconds: Seconds, accuracy: str | None, commit_wait: Seconds | None = None
-) -> str:
-    """Format a duration with its `OutageAccuracy`, such as `at most 3.50 s`, and the time for
-    which commits then waited for a synchronous standby.
-    """
-    wait = "" if commit_wait is None else f" + up to {commit_wait:.2f} s commit wait"
+def format_outage_duration(seconds: Seconds, accuracy: str | None) -> str:
+    """Format a duration with its `OutageAccuracy`, such as `at most 3.50 s`."""
     if accuracy == "approximate":
-        return ("about 1 s or less" if seconds < 1 else f"about {seconds:.0f} s") + wait
+        return "about 1 s or less" if seconds < 1 else f"about {seconds:.0f} s"
     bound = {"at_most": "at most ", "at_least": "at least "}.get(accuracy or "", "")
-    return f"{bound}{seconds:.2f} s{wait}"
+    return f"{bound}{seconds:.2f} s"
 
 
 class IncidentLoss(Value):
@@ -125,7 +120,7 @@ class IncidentVerdict(Value):
 
     sentence: str
     outage: Seconds | None
-    """Time for which writes were impossible, or None if they were not interrupted."""
+    """Time without an acknowledged commit, or None if writes were not interrupted."""
 
     author: str | None
     """The user who requested the change, or None if the journals show no request."""
@@ -140,8 +135,8 @@ class IncidentVerdict(Value):
 
     outage_accuracy: OutageAccuracy | None = None
     commit_wait: Seconds | None = None
-    """Time after the outage for which commits waited for the first synchronous standby.
-    None if that was under a second or is not known.
+    """The wait for the first synchronous standby, if a release up to 0.4.0 left it out of
+    `outage`. Otherwise it is None.
     """
 
     loss: IncidentLoss | None = None

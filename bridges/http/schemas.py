@@ -185,7 +185,8 @@ _INCIDENT = _object(
         "string|null", "`measured`, `approximate`, `at_most` or `at_least`."
     ),
     commit_wait=typed(
-        "number", "Further seconds for which commits waited for a synchronous standby."
+        "number",
+        "Further seconds for which commits waited. Only in diagnoses of releases up to 0.4.0.",
     ),
     loss=_object(
         "wal_bytes certainty transactions acknowledged",

@@ -157,7 +157,7 @@ def parse_verdict(incident: IncidentName, report: bytes) -> Message:
     """
     try:
         document = from_json(report)
-        found, outage = document["verdict"], _outage(document)
+        found, outage = document["verdict"], document.get("outage")
         return IncidentJudged(
             incident=incident,
             cause=str(found["cause"]),
@@ -166,7 +166,6 @@ def parse_verdict(incident: IncidentName, report: bytes) -> Message:
             outage=None if outage is None else float(outage["seconds"]),
             outage_began=None if outage is None else _start(outage),
             outage_accuracy=None if outage is None else _accuracy(outage),
-            commit_wait=None if outage is None else outage.get("commit_wait"),
             loss=_loss(document.get("loss")),
             author=_author(document.get("author")),
             is_sure=found.get("certainty", "shown") == "shown",
@@ -175,16 +174,6 @@ def parse_verdict(incident: IncidentName, report: bytes) -> Message:
         return ExplanationFailed(
             incident=incident, error=f"its report is malformed: {error}"
         )
-
-
-def _outage(document: Any) -> Any:
-    """Return the report's outage. A report of blocked commits has none, because the primary
-    kept running, so the outage is then the period of the report.
-    """
-    if (document.get("kind"), document.get("weight")) != ("commits_waited", "outage"):
-        return document.get("outage")
-    since, until = document["began"], document["ended"]
-    return {"since": since, "seconds": until - since, "certainty": "approximate"}
 
 
 def _start(outage: Any) -> WallTime:

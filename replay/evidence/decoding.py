@@ -105,6 +105,24 @@ class CrashLimitReached(RecordedFacts):
     """The leader's decision to release the lease after too many crashes."""
 
 
+class Silence(RecordedFacts):
+    """A synchronous standby that has left WAL unconfirmed for `lasted` seconds."""
+
+    name: str
+    lasted: Seconds = 0.0
+
+
+class StandbysWatched(RecordedFacts):
+    """The leader's decision to poll standbys that have not confirmed all WAL."""
+
+    silences: tuple[Silence, ...] = ()
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The standbys that have been silent for a second. A healthy one takes milliseconds."""
+        return tuple(one.name for one in self.silences if one.lasted >= 1)
+
+
 class BackendCrashed(RecordedFacts):
     """A crash recovery under the same postmaster."""
 
@@ -141,6 +159,7 @@ FACT_TYPES: Mapping[str, type[Value]] = {
     "election/give_the_lease_up_after_too_many_crashes": CrashLimitReached,
     "election/end_a_server_that_lost_its_data": DataLossNoticed,
     "election/release_the_lease_of_a_lost_data_directory": DataLossNoticed,
+    "sync_standby_manager/watch_a_standby_that_owes": StandbysWatched,
     "backend_crashed": BackendCrashed,
     "slow_renewal": SlowRenewal,
     "prompt_renewal": PromptRenewal,

@@ -14,6 +14,7 @@ from regnal.actors.facts_update import FACT_MESSAGES
 from regnal.bridges.guard.fence_log import FENCE_LOG_NAME, parse_fencing
 from regnal.journal.chain_check import Damage
 from regnal.journal.reader import ALL_RECORDS, JournalWindow
+from regnal.journal.stop_marker import is_marked_stopped
 from regnal.messages.availability import ServiceObserved
 from regnal.messages.base import Message, Seconds, kind_of
 from regnal.messages.cluster import ClusterObserved
@@ -24,6 +25,7 @@ from regnal.messages.host import ClockStepped
 from regnal.messages.lease import LeaderRenewed, LeaseUnconfirmed, RenewLeader
 from regnal.messages.observer import DaemonsAsked, ObservingBegan, ServerStopping
 from regnal.messages.postgres import BackendCrashSurvived, RestartPostgres
+from regnal.replay.evidence.decoding import StandbysWatched
 from regnal.replay.evidence.history_facts import FactTracker
 from regnal.replay.evidence.history_members import MemberTracker
 from regnal.replay.evidence.history_postgres import ServerTracker
@@ -32,6 +34,7 @@ from regnal.replay.evidence.member_history import (
     DaemonRun,
     HistoryEvent,
     MemberHistory,
+    RunEnd,
 )
 from regnal.replay.evidence.record_scan import ScannedRecord, as_dict, scan_records
 from regnal.replay.evidence.wall_clock import parse_wall_time
@@ -80,6 +83,7 @@ EVENT_TYPES = frozenset(
         # PostgreSQL.
         "postmaster_exited",
         "replication_ended",
+        "confirmation_changed",
         "leader_fell_silent",
         "leader_heard_again",
         "leader_ended",
@@ -106,6 +110,7 @@ EVENT_TYPES = frozenset(
         "intent_failed",
         "intent_refused",
         "login_checked",
+        "service_changed",
         "risks_checked",
         "upstream_login_checked",
         "stop_for_shutdown",
@@ -180,6 +185,7 @@ def build_history(
     ):
         builder.process(entry)
         progress(len(entry.record.line))
+    builder.history.is_stopped = window.until is None and is_marked_stopped(directory)
     builder.read_guard_record(directory / FENCE_LOG_NAME)
     return builder.finish()
 
@@ -291,7 +297,11 @@ class HistoryBuilder:
         return self.history
 
     def _process_start(self, entry: ScannedRecord) -> None:
-        self._start_run(entry)
+        if entry.fields.get("follows_gap") is True:
+            self._end_run("missing")
+        run = self._current_run()
+        if run is None or run.incarnation != entry.incarnation or run.end == "missing":
+            self._start_run(entry)
         is_rotation = entry.fields.get("why", "opened") != "opened"
         self._needs_snapshot = is_rotation and self._sealed != entry.number - 1
         if self._needs_snapshot:
@@ -303,13 +313,10 @@ class HistoryBuilder:
         history.member = history.member or str(fields.get("member", ""))
         boot = str(fields.get("boot", ""))
         run = self._current_run()
-        if run is not None and run.incarnation == entry.incarnation:
-            return  # another segment of the same run
         when = BootTime(boot, entry.at)
         if run is not None and run.end == "open":
             is_missing = self._last_missing == entry.number - 1
-            run.end = "missing" if is_missing else "vanished"
-            history.record_change("daemon", run.last, "absent", run.last_record)
+            self._end_run("missing" if is_missing else "vanished")
         self._boot = boot
         versions = fields.get("versions")
         history.runs.append(
@@ -328,8 +335,14 @@ class HistoryBuilder:
         self._facts.start_run(entry, when)
         self._members.start_run()
 
+    def _end_run(self, end: RunEnd) -> None:
+        if run := self._current_run():
+            run.end = end
+            self.history.record_change("daemon", run.last, "absent", run.last_record)
+
     def _process_seal(self, entry: ScannedRecord) -> None:
-        self._sealed = entry.number
+        # After a gap, the next segment's snapshot replaces the dropped records.
+        self._sealed = None if entry.fields.get("why") == "gap" else entry.number
         run = self._current_run()
         if run is None or entry.fields.get("why") != "closed":
             return
@@ -338,6 +351,8 @@ class HistoryBuilder:
         self.history.record_change("daemon", run.last, "absent", entry.number)
 
     def _process_gap(self, entry: ScannedRecord) -> None:
+        if "first" in entry.fields:  # No state is known to have lasted through the gap.
+            self._end_run("missing")
         lost, why = entry.fields.get("lost"), entry.fields.get("why")
         self.history.problems.append(
             f"{lost} records are missing before record {entry.number}: {why}"
@@ -367,7 +382,10 @@ class HistoryBuilder:
         if entry.kind == "message":
             self._process_message(entry, when)
         elif entry.rule == UNCONFIRMED_WAL_STEP.decode().partition("/")[2]:
-            self._server.record_unconfirmed_wal(entry, when)
+            kind, facts = UNCONFIRMED_WAL_STEP.decode(), entry.fields.get("facts")
+            event = entry.to_event(when, kind, facts)
+            if isinstance(event.content, StandbysWatched) and event.content.names:
+                self.history.events.append(event)
         else:
             facts = entry.fields.get("facts")
             self.history.events.append(

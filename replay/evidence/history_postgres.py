@@ -6,19 +6,17 @@ from typing import Any
 from regnal.actors.facts import Facts
 from regnal.actors.facts_update import server_role
 from regnal.messages.application_name import sender_key
-from regnal.messages.availability import LoginChecked, ServiceObserved
+from regnal.messages.availability import ServiceObserved
 from regnal.messages.base import LSN, Seconds
 from regnal.messages.citus import CoordinatorNotified, NotifyCoordinator
 from regnal.messages.observer import ServerStopping
 from regnal.messages.postgres import (
     BackendCrashSurvived,
-    ControlData,
     PostgresObserved,
     PostgresPromoted,
     PostgresStarted,
     PostgresStatus,
     PostgresStopped,
-    PostmasterExited,
     ReplicationEnded,
     RestartPostgres,
     StopPostgres,
@@ -31,8 +29,6 @@ from regnal.replay.evidence.member_history import (
     BootTime,
     MemberHistory,
     ObservedStandbyNames,
-    StateChange,
-    UnconfirmedWal,
     WalSample,
 )
 from regnal.replay.evidence.record_scan import ScannedRecord, as_dict
@@ -40,10 +36,6 @@ from regnal.replay.evidence.sanitize import parse_valid_fields
 
 POSITION_INTERVAL: Seconds = 1.0
 """Sampling interval for WAL positions that change continuously."""
-
-SHUTDOWN_DETECTION_TIME: Seconds = 6.0
-"""Time within which the daemon reports a shutdown that it did not request."""
-
 
 MIN_UPTIME: Seconds = 0.05
 """Time for which a server that was seen as a primary is taken to have worked."""
@@ -70,9 +62,6 @@ class ServerTracker:
         self._stopped_pid: int | None = None
         """PID of the postmaster that the daemon has stopped, until it starts another."""
 
-        self._shutdown_seen_at: BootTime | None = None
-        """Time at which the daemon found `_accepting_pid` in a shutdown, or None."""
-
     def process(self, entry: ScannedRecord, when: BootTime, facts: Facts) -> None:
         history, number = self.history, entry.number
         if history.runs and (pid := facts.postmaster.pid) is not None:
@@ -92,10 +81,6 @@ class ServerTracker:
                     self._get_effective_time(observed, entry, when),
                     number,
                 )
-            case LoginChecked(is_shutting_down=True):
-                self._shutdown_seen_at = when
-            case PostmasterExited(control=ControlData(state="shut down")) as exited:
-                self._record_external_shutdown(exited.pid, when, number)
             case BackendCrashSurvived() as survived:
                 self._record_backend_crash(survived, entry, when)
                 self._record_streaming(when, ())
@@ -197,28 +182,6 @@ class ServerTracker:
         if not known or known[-1][1] != names:
             known.append((when, names))
 
-    def _record_external_shutdown(
-        self, pid: int, exited: BootTime, number: int
-    ) -> None:
-        """Date a shutdown that the daemon did not request from its first sign, which can be long
-        before the exit: the loss of the monitor's session, or in smart mode a rejected login.
-        """
-        changes = self.history.changes_of("postgres")
-        since = self._unresponsive_since or self._shutdown_seen_at
-        states = [change.state for change in changes[-2:]]
-        if (
-            since is None
-            or pid != self._accepting_pid
-            or states != ["primary", "absent"]
-        ):
-            return
-        # The monitor may have lost its session earlier for another reason.
-        seen = self._shutdown_seen_at or exited
-        earliest = max(seen.at - SHUTDOWN_DETECTION_TIME, changes[-2].when.at)
-        at = max(min(since.at, seen.at), earliest)
-        stopping = StateChange(exited._replace(at=at), "stopping", number)
-        self.history.variables["postgres"].insert(-1, stopping)
-
     def _record_backend_crash(
         self, survived: BackendCrashSurvived, entry: ScannedRecord, when: BootTime
     ) -> None:
@@ -248,26 +211,6 @@ class ServerTracker:
         if self._full_disk is not None:
             facts["full_disk"] = self._full_disk
         self.history.events.append(entry.to_event(since, "backend_crashed", facts))
-
-    def record_unconfirmed_wal(self, entry: ScannedRecord, when: BootTime) -> None:
-        """Record the synchronous standbys that left WAL unconfirmed for at least one
-        second.
-
-        A healthy standby confirms within milliseconds.
-        """
-        for silence in map(
-            as_dict, as_dict(entry.fields.get("facts")).get("silences") or ()
-        ):
-            name, flushed = str(silence.get("name")), silence.get("flushed")
-            duration = silence.get("lasted")
-            if (
-                isinstance(flushed, int)
-                and isinstance(duration, float)
-                and duration >= 1
-            ):
-                self.history.unconfirmed.append(
-                    UnconfirmedWal(when, name, flushed, duration)
-                )
 
     @property
     def _last_state(self) -> str | None:
@@ -303,8 +246,6 @@ class ServerTracker:
         """
         process, pid = observed.status.process, observed.status.postmaster_pid
         if process == "accepting":
-            if pid != self._accepting_pid:
-                self._shutdown_seen_at = None
             self._accepting_pid, self._unresponsive_since = pid, None
         if pid is None or pid != self._accepting_pid or process == "accepting":
             return when

@@ -19,6 +19,7 @@ from regnal.replay.evidence.outages import (
     find_outages,
 )
 from regnal.replay.evidence.restores import find_accepted_restore
+from regnal.replay.evidence.service_record import Interruption
 from regnal.replay.evidence.terms import find_terms
 
 IncidentKind = Literal[
@@ -41,6 +42,7 @@ IncidentKind = Literal[
     "switchover_failed",
     "synchronous_changed",
     "commits_waited",
+    "unresponsive",
     "wraparound",
     "paused",
     "cluster_stopped",
@@ -174,6 +176,10 @@ def _find_owner(
     if minor_incident.kind == "wraparound":
         return None  # A change of leader neither causes nor ends it.
     for index, outage in enumerate(outages):
+        if minor_incident.interruption is not None:
+            if _is_counted(minor_incident.interruption, outage):
+                return index
+            continue
         if _is_independent(minor_incident, outage):
             continue
         if outage.started - LEAD_TIME <= minor_incident.started <= outage.ended:
@@ -190,6 +196,13 @@ def _find_owner(
         ):
             return index
     return None
+
+
+def _is_counted(interruption: Interruption, incident: DetectedIncident) -> bool:
+    """Return True if the interruption is a part of the incident's outage."""
+    assert incident.outage is not None
+    parts = filter(None, (incident.outage.prelude, incident.outage.sequel))
+    return any(one.until == interruption.until for one in parts)
 
 
 def _is_independent(minor_incident: MinorIncident, incident: DetectedIncident) -> bool:

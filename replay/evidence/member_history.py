@@ -100,7 +100,7 @@ RunEnd = Literal["stopped", "vanished", "missing", "open"]
 
 - `stopped`: the journal was closed cleanly.
 - `vanished`: the next run found the journal unclosed.
-- `missing`: the last records before the next run are missing.
+- `missing`: records are missing before the next run, which may be the same daemon's.
 - `open`: the journal ends without showing whether the daemon exited.
 """
 
@@ -127,22 +127,6 @@ class DaemonRun:
     first_postmaster: int | None = None
     last_postmaster: int | None = None
     """The last PID that this run saw PostgreSQL have, or None if it saw none."""
-
-
-class UnconfirmedWal(NamedTuple):
-    """An observation that a synchronous standby has not confirmed the WAL sent to it."""
-
-    when: BootTime
-    standby: str
-    """The standby's name in lowercase."""
-
-    flushed: LSN
-    """The last LSN that the standby confirmed."""
-
-    duration: Seconds
-    """Observed duration without a confirmation. It is a lower bound, because of
-    polling.
-    """
 
 
 class ObservedStamp(NamedTuple):
@@ -208,6 +192,9 @@ class MemberHistory:
     requests.
     """
 
+    is_stopped: bool = False
+    """True if the member could not write the journal's latest records."""
+
     runs: list[DaemonRun] = field(default_factory=list)
     variables: dict[StateVariable, list[StateChange]] = field(default_factory=dict)
     events: list[HistoryEvent] = field(default_factory=list)
@@ -225,9 +212,6 @@ class MemberHistory:
 
     standby_names: list[ObservedStandbyNames] = field(default_factory=list)
     """The successive values of `synchronous_standby_names`."""
-
-    unconfirmed: list[UnconfirmedWal] = field(default_factory=list)
-    """Observations of this primary's standbys failing to confirm WAL."""
 
     published: dict[str, BootTime] = field(default_factory=dict)
     """The hybrid logical clock timestamps that this member published, with the time of

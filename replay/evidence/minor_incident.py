@@ -11,6 +11,7 @@ from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.frozen import frozen
 from regnal.messages.observer import ServerStopping
 from regnal.replay.evidence.evidence import Evidence, MemberEvent, StateSpan, Timestamp
+from regnal.replay.evidence.service_record import Interruption
 from regnal.replay.evidence.terms import LeadershipTerm
 
 MinorIncidentKind = Literal[
@@ -30,6 +31,7 @@ MinorIncidentKind = Literal[
     "switchover_failed",
     "synchronous_changed",
     "commits_waited",
+    "unresponsive",
     "wraparound",
     "paused",
     "cluster_created",
@@ -58,6 +60,9 @@ class MinorIncident:
     name: str
     text: str
     """A one-sentence description for the report."""
+
+    interruption: Interruption | None = None
+    """The primary's record of it, or None if it has another source."""
 
 
 Finder = Callable[[Evidence, Sequence[LeadershipTerm]], Iterator[MinorIncident]]

@@ -18,7 +18,7 @@ from regnal.messages.frozen import replace
 from regnal.messages.host import ClockStepped, StallNoticed
 from regnal.messages.incidents import IncidentOpened
 from regnal.messages.postgres import DatabaseInitialised, PostgresStarted
-from regnal.replay.evidence.commit_waits import find_commit_waits
+from regnal.messages.service import ServiceChanged
 from regnal.replay.evidence.dcs_contact import find_onset
 from regnal.replay.evidence.evidence import Evidence, MemberEvent, Timestamp
 from regnal.replay.evidence.failed_requests import (
@@ -26,7 +26,9 @@ from regnal.replay.evidence.failed_requests import (
     find_failed_requests,
     find_failed_switchovers,
 )
+from regnal.replay.evidence.interruptions import find_service_incidents
 from regnal.replay.evidence.minor_incident import (
+    MERGE_WINDOW,
     Finder,
     MinorIncident,
     build_minor_incident,
@@ -152,6 +154,12 @@ def _describe_surviving_primary(
                 span.since <= started and get_span_end(evidence, span) >= ended
             )
             if span.state == "primary" and covers_outage:
+                before = evidence.last(
+                    span.since, started, ServiceChanged, member=member
+                )
+                later = evidence.between(started, ended, ServiceChanged, member=member)
+                if any(one and one.content.obstacle for one in (before, *later)):
+                    return f", and {member} remained the primary"
                 return f", and {member} kept accepting writes"
     return ""
 
@@ -249,6 +257,11 @@ def find_failed_logins(
                 ended, is_over = event.timestamp, True
                 break
         reported_until[member] = ended
+        changes = evidence.between(
+            check.timestamp - MERGE_WINDOW * 2, ended, ServiceChanged, member=member
+        )
+        if any(one.content.state == "refusing" for one in changes):
+            continue  # `find_service_incidents` reports it.
         who = (
             "client" if check.content.affects_every_client else "session of the daemon"
         )
@@ -345,7 +358,7 @@ FINDERS: tuple[Finder, ...] = (
     find_lost_leader_keys,
     find_dcs_outages,
     find_lost_replicas,
-    find_commit_waits,
+    find_service_incidents,
     find_wraparounds,
     find_standby_exits,
     find_expired_members,

@@ -26,6 +26,11 @@ from regnal.replay.evidence.decoding import (
 from regnal.replay.evidence.evidence import Evidence, MemberEvent, Timestamp
 from regnal.replay.evidence.inferred_terms import MAX_PUBLISH_DELAY, find_stopping_time
 from regnal.replay.evidence.member_history import StateVariable
+from regnal.replay.evidence.service_record import (
+    Interruption,
+    find_first_interruption,
+    find_last_interruption,
+)
 from regnal.replay.evidence.standby_clusters import is_ended_by_conversion
 from regnal.replay.evidence.terms import LeadershipTerm
 from regnal.replay.evidence.upgrades import (
@@ -107,6 +112,12 @@ class WriteOutage:
     undo: RecordEvent | None = None
     """The undo of an upgrade that took effect during the outage, or None if none did."""
 
+    prelude: Interruption | None = None
+    """The interruption with which `before` ended, or None if none is recorded."""
+
+    sequel: Interruption | None = None
+    """The interruption with which `after` began, or None if none is recorded."""
+
     @property
     def unseen_successors(self) -> tuple[MemberName, ...]:
         """The members that may have taken over unnoticed."""
@@ -144,12 +155,17 @@ def find_outages(
 ) -> Iterator[WriteOutage]:
     """Yield the write outages in chronological order."""
     intervals = _skip_nested(find_write_intervals(evidence, terms), terms)
+    outage: WriteOutage | None = None
     for before, after in pairwise([*intervals, None]):
         assert before is not None
         if after is None and before.end_evidence == "open":
             return
         if not is_ended_by_conversion(evidence, before):
-            yield _build_outage(evidence, terms, before, after)
+            counted = outage.sequel if outage else None
+            outage = _build_outage(evidence, terms, before, after)
+            if counted and outage.prelude and outage.prelude.since < counted.until:
+                outage = replace(outage, prelude=None)
+            yield outage
 
 
 def _skip_nested(
@@ -203,11 +219,13 @@ def _build_outage(
     unrecorded = {*find_unrecorded_members(evidence, before.until)}
     if is_end_unseen:
         unrecorded |= find_truncated_members(evidence, decided_by) - {before.member}
+    recovered = _find_recovery_time(evidence, before, after)
+    sequel = find_first_interruption(evidence, after) if after else None
     return WriteOutage(
         before=before,
         after=after,
         started=max(started, before.since),
-        recovered=_find_recovery_time(evidence, before, after),
+        recovered=max(recovered, sequel.until) if sequel else recovered,
         term=term,
         is_planned=is_planned,
         first_record=first.record if first is not None else 0,
@@ -216,6 +234,8 @@ def _build_outage(
         is_end_unseen=is_end_unseen,
         upgrade=upgrade,
         undo=find_undo(evidence, before, after),
+        prelude=find_last_interruption(evidence, before),
+        sequel=sequel,
     )
 
 

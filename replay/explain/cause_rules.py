@@ -129,6 +129,10 @@ def no_client_could_use_it(hang: symptoms.PostgresHang) -> CauseFinding | None:
     return None if hang.has_resumed else shows(hang, "postgres_frozen")
 
 
+def it_refused_new_clients(refusal: symptoms.Refusal) -> CauseFinding:
+    return shows(refusal, "clients_refused")
+
+
 def the_disk_was_full(disk: symptoms.FullDisk) -> CauseFinding:
     return shows(disk, "disk_full", "postgres_crashed")
 
@@ -309,15 +313,23 @@ def postgres_died_alone(absence: symptoms.PostgresAbsence) -> CauseFinding:
 
 
 def key_was_lost(demotion: symptoms.Demotion) -> CauseFinding:
-    causes: tuple[str, ...]
+    causes = ("lease_not_renewed", "dcs_slow", CUT_OFF, "daemon_stalled")
     match demotion.preceded_by:
+        case "start_timeout":
+            text = "PostgreSQL on {member} did not start within primary_start_timeout"
+            return replace(shows(demotion, "start_goes_on"), headline=text)
         case "renewal":
-            causes = ("dcs_key_deleted", "lease_ended_early", "lease_not_renewed")
+            return suggests(demotion, "dcs_key_deleted", "lease_ended_early", causes[0])
         case "failed_renewal":
-            causes = ("lease_not_renewed", "dcs_slow", CUT_OFF, "daemon_stalled")
+            return suggests(demotion, *causes)
+        case "key_loss":
+            text = "{member} demoted itself because it no longer had the leader key"
+            return replace(
+                suggests(demotion, *causes, "dcs_key_deleted"), headline=text
+            )
         case None:
-            causes = ("lease_not_renewed", CUT_OFF, "switchover", "postgres_crashed")
-    return suggests(demotion, *causes)
+            others = (CUT_OFF, "switchover", "postgres_crashed")
+            return shows_partly(demotion, "unknown", causes[0], *others)
 
 
 def it_was_stopped(stop: symptoms.CleanShutdown) -> CauseFinding:
@@ -329,9 +341,8 @@ def it_was_stopped(stop: symptoms.CleanShutdown) -> CauseFinding:
     causes: tuple[str, ...]
     if stop.is_immediate:
         causes = ("lease_not_renewed", "daemon_stalled", MANUAL_STOP)
-        if stop.came_back_as != "standby":  # Nothing shows a demotion.
-            return shows_partly(stop, "unknown", *causes)
-    elif stop.was_dcs_slow:
+        return shows_partly(stop, "unknown", *causes)
+    if stop.was_dcs_slow:
         causes = ("dcs_slow", MANUAL_STOP)
     elif stop.daemon == "announced":
         causes = ("leader_shut_down", "restart_requested")
@@ -388,6 +399,7 @@ CAUSE_RULES: tuple[CauseRule[Any], ...] = (
     CauseRule(symptoms.RestoreRequest, the_cluster_was_restored),
     CauseRule(symptoms.RestartRequest, a_restart_was_asked_for),
     CauseRule(symptoms.FencingFailure, it_could_not_be_fenced),
+    CauseRule(symptoms.Refusal, it_refused_new_clients),
     CauseRule(symptoms.PostgresHang, no_client_could_use_it),
     CauseRule(symptoms.FullDisk, the_disk_was_full),
     CauseRule(symptoms.FailedStart, postgres_could_not_be_started_again),

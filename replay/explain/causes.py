@@ -226,7 +226,7 @@ CAUSES: Mapping[str, CauseDescription] = {
     ),
     "lease_not_renewed": CauseDescription(
         "{member} demoted itself because it could not renew the leader key",
-        "Patroni's log shows the demotion, but neither a DCS error nor a stall",
+        "Patroni's log shows a failed renewal, but neither a DCS error nor a stall",
         "check the logs, disks and quorum of the DCS, and the load of {member}; a "
         "larger ttl and retry_timeout tolerate longer delays",
     ),
@@ -318,6 +318,12 @@ CAUSES: Mapping[str, CauseDescription] = {
         "a request was rejected or failed",
         "the response had an error status",
         "see the reason in the response",
+    ),
+    "clients_refused": CauseDescription(
+        "PostgreSQL on {member} kept running, but refused new clients",
+        "the daemon's probe recorded the refusal and its reason",
+        "remove the reason that the report quotes; the PostgreSQL log of {member} has the "
+        "errors that clients received",
     ),
     "login_failed": CauseDescription(
         "the daemon of {member} could not log in to its PostgreSQL",
@@ -478,6 +484,12 @@ CAUSES: Mapping[str, CauseDescription] = {
         "the member's own status checks showed this",
         "check the PostgreSQL log of {member}",
     ),
+    "replication_interrupted": CauseDescription(
+        "replication to {member} was interrupted, and the journals do not show why",
+        "it confirmed no WAL or lost its connection, and nothing shows that a server failed",
+        "check the network and any firewall between {member} and its primary, the disk of "
+        "{member}, and the PostgreSQL logs of both",
+    ),
     "replication_refused": CauseDescription(
         "{member} refused replication connections",
         "a standby recorded the error",
@@ -507,8 +519,7 @@ CAUSES: Mapping[str, CauseDescription] = {
     ),
     "second_primary": CauseDescription(
         "PostgreSQL on {member} ran as a primary without the leader key",
-        "the cluster was paused or another program promoted or started it, and another member "
-        "held the key",
+        "its daemon saw it run as a primary while another member held the key",
         "keep clients away from {member} and save what they wrote there, because its rewind "
         "discards it; only a pause delays the rewind; see docs/troubleshoot.md",
     ),

@@ -80,7 +80,7 @@ class CitusInvestigation:
         group, investigation, incident = found
         report = investigation.build_report(incident)
         reaction = None
-        if group != COORDINATOR_GROUP and report.outage is not None:
+        if group != COORDINATOR_GROUP and incident.outage is not None:
             reaction = find_reaction(report, group, investigation, self._coordinator)
         troubles = (*report.troubles, *self._note_other_groups(found))
         return report.model_copy(

@@ -84,11 +84,20 @@ def describe_caveats(outage: Outage, former: MemberName) -> str:
     if outage.stalled_since is not None:
         earlier = outage.since - outage.stalled_since
         text += f", and for {earlier:.0f} s before that if PostgreSQL was frozen too"
-    if outage.prior_wait is not None:
-        text += f", after commits had waited {outage.prior_wait:.0f} s or more for a standby"
     if outage.is_unconfirmed:
         text += f", unless {former} kept running as a primary without the leader key"
     return text
+
+
+def describe_standby_wait(outage: Outage) -> str:
+    """Return the clause on the part of the outage in which commits waited, if there is one."""
+    if outage.commits_still_wait:
+        return (
+            ", including a commit wait for a synchronous standby with no recorded end"
+        )
+    if outage.standby_wait is None:
+        return ""
+    return f", including a {outage.standby_wait:.1f} s commit wait for a synchronous standby"
 
 
 def join_clauses(clauses: Iterable[str], *members: MemberName) -> str:

@@ -22,6 +22,7 @@ from regnal.replay.evidence.decoding import (
 )
 from regnal.replay.evidence.evidence import MemberEvent, RunSpan
 from regnal.replay.evidence.outages import RELATED_WINDOW
+from regnal.replay.evidence.service_record import Interruption
 from regnal.replay.evidence.standbys import PostgresFailure, was_shut_down
 from regnal.replay.evidence.write_intervals import has_adopted_primary
 from regnal.replay.explain import symptoms
@@ -61,6 +62,7 @@ def extract_journal_symptoms(context: OutageContext) -> Iterator[Symptom | None]
     yield from _find_requests(context)
     yield from _find_demotions(context)
     yield from find_key_losses(context)
+    yield find_refusal(context.outage.prelude)
     yield find_hang(context)
     yield find_disk_shortage(context)
     yield _find_failed_start(context)
@@ -126,6 +128,20 @@ def _find_demotions(context: OutageContext) -> Iterator[Symptom]:
         yield symptoms.FencingFailure(facts=facts, shown_by=(command,))
     if context.demoted and context.demotion_reason == "STANDBYS_SILENT":
         yield symptoms.SilentStandbys(shown_by=(context.demoted,))
+
+
+def find_refusal(interruption: Interruption | None) -> Symptom | None:
+    """Return the symptom if the interruption consists mainly of refused logins."""
+    if interruption is None or interruption.main.content.state != "refusing":
+        return None
+    event, change = interruption.main, interruption.main.content
+    if change.obstacle == "shutdown":
+        return symptoms.CleanShutdown(daemon="surprised", shown_by=(event,))
+    if change.obstacle in ("recovery", "hang"):  # They have symptoms of their own.
+        return None
+    detail = describe_reason(change.reason) if change.reason else ""
+    facts = {"obstacle": change.obstacle}
+    return symptoms.Refusal(facts=facts, shown_by=(event,), detail=detail)
 
 
 def find_hang(context: OutageContext) -> Symptom | None:

@@ -144,7 +144,14 @@ def _generate_key_events(
             else "acquired the lease"
         )
         yield _KeyEvent(3, acquired.timestamp, outage.successor, text)
-    if outage.ended is not None and outage.successor is not None:
+    if outage.prelude is not None and outage.prelude.shortest:
+        first = outage.prelude.main
+        text = describe_source_record(first)
+        yield _KeyEvent(1, outage.prelude.since, first.member, text)
+    if outage.sequel is not None and outage.sequel.is_over:
+        text = "commits completed again, after their wait"
+        yield _KeyEvent(0, outage.sequel.until, outage.sequel.member, text)
+    elif outage.ended is not None and outage.successor is not None:
         is_late = is_successor_observed(context) or is_resumption_unrecorded(context)
         when = " by this time" if is_late else ""
         yield _KeyEvent(

@@ -1,6 +1,7 @@
 """Determine the causes of minor incidents, in which the primary was not lost."""
 
 import re
+from itertools import product
 from typing import Literal
 
 from regnal.actors.incidents.state import DEFAULT_LOOP_WAIT
@@ -16,6 +17,7 @@ from regnal.messages.operations import DemotePostgres
 from regnal.messages.postgres import PostmasterExited
 from regnal.messages.probes import PeersProbed
 from regnal.messages.requests import RequestAnswered
+from regnal.messages.service import ConfirmationChanged
 from regnal.replay.evidence.coverage import find_unrecorded_members
 from regnal.replay.evidence.dcs_contact import find_onset
 from regnal.replay.evidence.decoding import (
@@ -35,6 +37,7 @@ from regnal.replay.explain.certificates import find_credential_error
 from regnal.replay.explain.dcs_scope import determine_scope
 from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.explain.journal_symptoms import (
+    find_refusal,
     find_reset,
     read_failure,
     read_request,
@@ -58,12 +61,15 @@ DEFAULT_CAUSES = {
     "logins_failed": "login_failed",
     "synchronous_changed": "standbys_changed",
     "commits_waited": "no_synchronous_standby",
+    "unresponsive": "postgres_frozen",
     "wraparound": "wraparound",
     "cluster_created": "bootstrap",
     "replica_rebuilt": "replica_rebuilt",
     "switchover_failed": "no_eligible_candidate",
 }
 """The cause code for each minor incident kind that has a fixed or default cause."""
+
+CUT_OFF = "leader_cut_off_from_members"
 
 RUNNING_STATES = ("primary", "standby")
 
@@ -85,6 +91,12 @@ def find_minor_cause(evidence: Evidence, minor_incident: MinorIncident) -> Cause
             return _explain_conversion(evidence, minor_incident)
         case "standby_leader_changed":
             return _explain_lost_standby_leader(evidence, minor_incident)
+        case "logins_failed" if refused := find_refusal(minor_incident.interruption):
+            return find_cause(refused)
+        case "logins_failed" if minor_incident.interruption:
+            return find_cause(symptoms.BackendCrash())
+        case "unresponsive" if minor_incident.severity != "outage":
+            return CauseFinding("unknown", alternatives=("postgres_frozen",))
         case "logins_failed" if has_found_shutdown(
             evidence, minor_incident.member, minor_incident.started
         ):
@@ -223,10 +235,10 @@ def _explain_lost_replica(
 ) -> CauseFinding:
     """Determine why standbys stopped streaming.
 
-    If all of them stopped at once while the primary kept running, the leader was probably
-    partitioned from them. That is certain only if their connections to it timed out.
+    A standby is blamed only if its PostgreSQL stopped, and the network only if requests to
+    the leader timed out as well.
     """
-    started = minor_incident.started
+    started, ended = minor_incident.started, minor_incident.ended
     if minor_incident.name.startswith("member-"):
         return _explain_expired_member(evidence, minor_incident)
     for member in minor_incident.members:
@@ -235,65 +247,51 @@ def _explain_lost_replica(
             return replace(find_cause(read_failure(exited)), facts=dict(exited.data))
     if refusal := _find_refusal(evidence, minor_incident):
         return refusal
-    leaders = {
-        evidence.state(member, "leader", started + 1)
-        for member in minor_incident.members
-    }
-    leader = next(iter(leaders)) if len(leaders) == 1 else None
-    if leader is None or not evidence.covers(leader, started):
-        if leader in evidence.members_at(started) and len(minor_incident.members) > 1:
-            return CauseFinding(
-                "host_lost",
-                {"member": leader},
-                headline="probably the leader {member} was down or unreachable for a time",
-                missing=(f"the journal of {leader}: whether writes stopped",),
-                certainty="probable",
-                alternatives=("postgres_crashed", "leader_cut_off_from_members"),
-            )
-        return CauseFinding(
-            "replica_failed",
-            {"member": minor_incident.member},
-            missing=("the journal of the leader of that time",),
-            certainty="probable",
-        )
-    standbys = [m for m in evidence.members if m != leader]
-    unseen = find_unrecorded_members(evidence, started)
-    is_still_primary = (
-        evidence.state(leader, "postgres", minor_incident.started + RELATED_WINDOW)
-        == "primary"
-    ) and not evidence.first(started, minor_incident.ended, LoginChecked, member=leader)
-    # The states of a stalled daemon are outdated.
-    has_dcs = evidence.state(
-        leader, "store", started + 1
-    ) == "reachable" and not evidence.is_blind(leader, started, started)
-    may_be_all = (
-        is_still_primary and has_dcs and len(minor_incident.members) == len(standbys)
-    )
-    finding = CauseFinding(
-        "replica_failed", {"member": minor_incident.member, "leader": leader}
-    )
+    members = minor_incident.members
+    views = {evidence.state(one, "leader", started + 1) for one in members}
+    leader = views.pop() if len(views) == 1 else "unknown"
+    finding = CauseFinding("replica_failed", {"member": members[0], "leader": leader})
     errors = _find_upstream_errors(evidence, minor_incident)
     if errors and errors[0].content.code == "UPSTREAM_LACKS_WAL":
-        return replace(
-            finding,
-            shown_by=(errors[0],),
-            note=f"{errors[0].member} is {errors[0].content.reason}",
+        note = f"{errors[0].member} is {errors[0].content.reason}"
+        return replace(finding, shown_by=(errors[0],), note=note)
+    is_covered = evidence.covers(leader, started)
+    if not is_covered and leader in evidence.members_at(started) and len(members) > 1:
+        return CauseFinding(
+            "host_lost",
+            {"member": leader},
+            headline="probably the leader {member} was down or unreachable for a time",
+            missing=(f"the journal of {leader}: whether writes stopped",),
+            certainty="probable",
+            alternatives=("postgres_crashed", CUT_OFF),
         )
-    other, missing = (
-        "leader_cut_off_from_members",
-        [f"the journal of {name}" for name in unseen],
+    # The states of a stalled daemon are outdated.
+    is_isolated = (
+        is_covered
+        and len(members) > 1
+        and {*members, leader} >= {*evidence.members}
+        and evidence.state(leader, "postgres", started + RELATED_WINDOW) == "primary"
+        and not evidence.first(started, ended, LoginChecked, member=leader)
+        and evidence.state(leader, "store", started + 1) == "reachable"
+        and not evidence.is_blind(leader, started, started)
     )
-    if may_be_all and len(standbys) > 1:
-        finding, other = CauseFinding(other, {"leader": leader}), finding.code
-        if not _was_unreachable(evidence, minor_incident, leader):
-            missing.append(
-                f"the PostgreSQL log of {leader}: why its WAL senders exited"
-            )
-    if may_be_all and missing:
-        return replace(
-            finding, certainty="probable", missing=tuple(missing), alternatives=(other,)
-        )
-    return finding
+    unseen = find_unrecorded_members(evidence, started)
+    is_from_all = is_isolated and {*unseen} <= {*members}
+    if is_from_all and _was_unreachable(evidence, minor_incident, leader):
+        return CauseFinding(CUT_OFF, {"leader": leader})
+    for member, state in product(members, ("stopping", "absent")):
+        if any(evidence.overlapping(member, "postgres", state, started, ended)):
+            return replace(finding, facts={"member": member, "leader": leader})
+    missing = tuple(f"the journal of {name}" for name in unseen)
+    if evidence.first(evidence.start, evidence.end, ConfirmationChanged):
+        return replace(finding, code="replication_interrupted", missing=missing)
+    # Journals without the primary's record keep the code with which they were reported.
+    return replace(
+        CauseFinding(CUT_OFF, {"leader": leader}) if is_isolated else finding,
+        headline="the journals do not show why replication was interrupted",
+        certainty="probable",
+        missing=(*missing, "the PostgreSQL logs of the primary and its standbys"),
+    )
 
 
 def _was_unreachable(

@@ -2,7 +2,6 @@
 
 import math
 from itertools import pairwise
-from typing import Literal
 
 from regnal.messages.availability import report_delay
 from regnal.messages.base import Seconds
@@ -11,36 +10,25 @@ from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.dcs_changes import LeaderLost
 from regnal.messages.fencing import GuardFenced
 from regnal.messages.lease import LeaderAcquired, LeaseRefused, LeaseUnconfirmed
-from regnal.messages.observer import POLL_INTERVAL
 from regnal.messages.operations import DemotePostgres
 from regnal.messages.postgres import (
     PostmasterExited,
     ReplicationEnded,
 )
 from regnal.messages.takeover import LeaderEnded, LeaderFellSilent
-from regnal.replay.evidence.commit_waits import (
-    MIN_REPORTED_WAIT,
-    find_start_of_final_wait,
-    measure_wait_after_promotion,
-    measure_wait_after_restart,
-)
 from regnal.replay.evidence.decoding import BackendCrashed
 from regnal.replay.evidence.evidence import Timestamp
-from regnal.replay.evidence.history_postgres import SHUTDOWN_DETECTION_TIME
+from regnal.replay.evidence.service_record import Interruption
 from regnal.replay.explain.outage_bounds import (
-    KnownStop,
-    find_earliest_stop,
-    find_known_end,
-    find_known_stop,
+    find_bounds,
+    find_polling_delay,
     find_possible_joint_stall,
     find_possible_recovery,
     is_dated_by_announcement,
     is_last_sign_unseen,
+    is_probed,
     is_restart_seen_in_dcs,
-    is_resumption_unrecorded,
     is_successor_observed,
-    may_have_begun_earlier,
-    may_have_begun_later,
     was_resumed_manually,
 )
 from regnal.replay.explain.outage_context import OutageContext
@@ -79,59 +67,39 @@ _START_DESCRIPTIONS = {
     ),
     "key": "its leader key disappeared (writes may have stopped earlier)",
     "probe": "other members no longer found its primary (writes may have stopped earlier)",
+    "record": "the first probe that found commits waiting or clients refused",
     "open": "writes have not stopped",
 }
 
-MIN_DURATION: Seconds = 0.0
-
 NOTICEABLE_WAIT: Seconds = 1.0
-"""Shortest wait for the first synchronous standby that is reported."""
+"""Shortest wait for a synchronous standby that is named as a part of an outage."""
 
 
 def measure_outage(context: OutageContext) -> Outage:
-    before, until = context.outage.before, context.outage.ended
+    until = context.outage.ended
     if context.outage.is_overlap:
         # The former primary may have served no client, so 0 is only a lower bound.
         return Outage(
             since=context.end,
             until=until,
-            seconds=MIN_DURATION,
+            seconds=0.0,
             certainty="at_least",
             how="the next primary accepted writes before the former one stopped",
         )
-    since, evidence = KnownStop(min(before.until, context.end), before.end_evidence)
-    certainty, known_end = _choose_certainty(context), context.end
-    if certainty == "at_least":
-        since, evidence = find_known_stop(context)
-        known_end = find_known_end(context)
-    earliest = find_earliest_stop(context) if certainty == "at_least" else None
-    if earliest is not None and earliest == context.final_heartbeat:
-        # The leader confirms no commit for long after it, so this bound is the close one.
-        since, evidence, earliest = earliest, "last_beat", None
-        certainty, known_end = "at_most", context.end
-    is_announced, is_smart = (
-        is_dated_by_announcement(context),
-        context.is_smart_shutdown,
-    )
+    stop, seconds, certainty, longest = find_bounds(context)
+    since, evidence = stop
+    prelude, sequel = context.outage.prelude, context.outage.sequel
+    recorded = [one for one in (prelude, sequel) if one is not None]
+    is_announced = is_dated_by_announcement(context)
     start = (
         "it published that PostgreSQL was stopping"
         if is_announced
         else _START_DESCRIPTIONS[evidence]
     )
-    end = (
-        "the next primary accepted writes" if until is not None else "the journals end"
+    is_polled = is_probed(context, stop) and (
+        certainty == "measured" or evidence == "silent"
     )
-    if context.outage.unseen_successors:
-        end = "the last time that these journals show the leader key"
-    elif find_possible_recovery(context) is not None:
-        end = "the first time at which the primary may have recovered"
-    # The daemon sees a backend crash and the end of its recovery only by polling.
-    crash = context.evidence.first(
-        before.until, before.until, BackendCrashed, member=context.member
-    )
-    is_polled = crash is not None and certainty == "measured"
-    # A hang begins at some time between two probes.
-    is_polled |= evidence == "silent" and not context.is_observed
+    is_polled |= certainty != "at_least" and bool(find_polling_delay(context))
     # Without its journal, the start of the next primary is known only approximately.
     successor = context.outage.successor
     is_end_inferred = (
@@ -140,58 +108,58 @@ def measure_outage(context: OutageContext) -> Outage:
         and (successor != context.member or certainty == "measured")
         and not context.evidence.covers(successor or "", context.end)
     )
-    seconds = max(MIN_DURATION, known_end - since)
-    is_stream_polled = evidence == "standbys" and _is_loss_polled(context)
-    if certainty != "at_least" and (is_smart or is_stream_polled):
-        is_polled = True
-        if certainty == "at_most":
-            # A bound must include the time until the next check.
-            seconds = math.ceil(
-                seconds + (SHUTDOWN_DETECTION_TIME if is_smart else POLL_INTERVAL)
-            )
-    reason = context.step_down_reason
-    prior_wait, wait = (
-        _measure_prior_wait(context, since),
-        _measure_commit_wait(context),
-    )
-    is_waiting = wait is not None and context.end + wait >= context.evidence.end - 0.001
+    is_hang = context.outage.before.end_evidence == "silent"
+    reason, wait = context.step_down_reason, sum(one.standby_wait for one in recorded)
     return Outage(
         since=since,
-        until=until,
+        until=until if sequel is None else sequel.until,
         seconds=seconds,
         certainty=certainty,
-        # The upper bound would contain the wait.
-        longest=None if earliest is None or prior_wait else context.end - earliest,
-        how=f"from: {start}; to: {end}",
+        longest=longest,
+        how=f"from: {start}; to: {_describe_end(context)}",
         is_approximate=is_announced or is_polled or is_end_inferred,
         excludes_shutdown=evidence == "standbys"
         and certainty == "at_most"
         and is_restart_seen_in_dcs(context)
         and (reason is None or reason.signal is None),
-        excludes_open_sessions=evidence == "silent" and not _was_hang_complete(context),
-        prior_wait=prior_wait,
-        commit_wait=None if is_waiting else wait,
-        commits_still_wait=is_waiting,
+        excludes_open_sessions=any(one.spares_open_sessions for one in recorded)
+        or (is_hang and not _was_hang_complete(context)),
+        standby_wait=wait if wait >= NOTICEABLE_WAIT else None,
+        commits_still_wait=bool(sequel and sequel.standby_wait and not sequel.is_over),
         stalled_since=find_possible_joint_stall(context)
         if evidence == "fenced"
         else None,
     )
 
 
-def _choose_certainty(
-    context: OutageContext,
-) -> Literal["measured", "at_most", "at_least"]:
-    if context.outage.ended is None or may_have_begun_earlier(context):
-        return "at_least"
-    may_be_shorter = (
-        may_have_begun_later(context)
-        or is_resumption_unrecorded(context)
-        # In a smart shutdown, logins are rejected while open sessions can still write.
-        or context.is_smart_shutdown
-        # PostgreSQL recovers from a backend crash without its daemon.
-        or (context.crashed_backend and context.stall)
+def measure_interruption(one: Interruption | None) -> Outage | None:
+    """Return the outage of a primary that kept running, or None if only some clients were refused."""
+    if one is None or not (one.shortest or one.main.content.state == "unknown"):
+        return None
+    is_exact = one.is_over and one.is_exact
+    end = "the first probe that succeeded" if one.is_over else "the end of the record"
+    return Outage(
+        since=one.since,
+        until=one.until if one.is_over else None,
+        seconds=one.until - one.since if is_exact else one.shortest,
+        certainty="measured" if is_exact else "at_least",
+        longest=one.until - one.earliest if one.is_over and not is_exact else None,
+        how=f"from: the first probe that failed; to: {end}",
+        is_approximate=is_exact,
+        excludes_open_sessions=one.spares_open_sessions,
     )
-    return "at_most" if may_be_shorter else "measured"
+
+
+def _describe_end(context: OutageContext) -> str:
+    outage = context.outage
+    if outage.unseen_successors:
+        return "the last time that these journals show the leader key"
+    if find_possible_recovery(context) is not None:
+        return "the first time at which the primary may have recovered"
+    if outage.sequel is not None:
+        is_over = outage.sequel.is_over
+        return f"the next primary's {'commits completed' if is_over else 'record ends'}"
+    return "the next primary accepted writes" if outage.after else "the journals end"
 
 
 def _was_hang_complete(context: OutageContext) -> bool:
@@ -205,37 +173,9 @@ def _was_hang_complete(context: OutageContext) -> bool:
     )
 
 
-def _measure_prior_wait(context: OutageContext, until: Timestamp) -> Seconds | None:
-    since = find_start_of_final_wait(context.evidence, context.outage.before)
-    return None if since is None or until - since < MIN_REPORTED_WAIT else until - since
-
-
-def _measure_commit_wait(context: OutageContext) -> Seconds | None:
-    evidence, after = context.evidence, context.outage.after
-    if after is None:
-        return None
-    seconds = 0.0
-    if after.member == context.member:
-        seconds = measure_wait_after_restart(evidence, after)
-    # In strict mode, commits then wait for any standby.
-    held_from = after.since + seconds
-    if held := measure_wait_after_promotion(evidence, after.member, held_from):
-        # The time after another crash belongs to the next outage.
-        has_stopped = after.end_evidence == "observed"
-        seconds += min(held, after.until - held_from) if has_stopped else held
-    return None if seconds < NOTICEABLE_WAIT else seconds
-
-
-def _is_loss_polled(context: OutageContext) -> bool:
-    """Return True if an observer has dated the end of the streams."""
-    at = context.writes_ended
-    ended = context.evidence.first(at, at, ReplicationEnded)
-    return ended is not None and context.evidence.histories[ended.member].is_observed
-
-
 def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
-    """Return the consecutive phases: detection, decision, promotion and `clients_back`. An
-    upgrade has its own phases instead of the first.
+    """Return the consecutive phases: detection, decision, promotion, commit wait and
+    `clients_back`. An upgrade has its own phases instead of the first.
 
     There are none if the journals do not show whether a member took over, or when the
     outage can have begun, and none for a smart shutdown or for overlapping primaries.
@@ -290,7 +230,12 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
             end,
             "until PostgreSQL accepted writes again, under the same lease",
         )
-    if (streaming_at := _find_streaming_time(context)) is not None:
+    sequel = context.outage.sequel
+    if sequel is not None:
+        what = "commits completed" if sequel.is_over else "the primary's record ends"
+        ends["commit_wait"] = sequel.until, f"from then until {what}"
+    streaming_at = _find_streaming_time(context)
+    if streaming_at is not None and (sequel is None or sequel.until < streaming_at):
         what = "until a standby streamed again, as the leader saw it"
         ends["clients_back"] = streaming_at, what
     # If both primaries overlapped briefly, the next one's start precedes the end of writes.

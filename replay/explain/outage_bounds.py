@@ -4,13 +4,15 @@ An upper bound of its duration needs evidence of a working primary on both sides
 needs evidence that there was none at both of its ends.
 """
 
+import math
 from functools import partial
 from itertools import pairwise
 from typing import Literal, NamedTuple
 
-from regnal.messages.base import MemberName
+from regnal.messages.base import MemberName, Seconds
 from regnal.messages.dcs_changes import LeaderElected
 from regnal.messages.host import StallNoticed
+from regnal.messages.observer import POLL_INTERVAL
 from regnal.messages.postgres import (
     PostgresPromoted,
     ReplicationEnded,
@@ -29,6 +31,8 @@ from regnal.replay.evidence.inferred_terms import (
 )
 from regnal.replay.evidence.outages import RELATED_WINDOW
 from regnal.replay.evidence.polled_roles import list_polled_roles, list_probed_roles
+from regnal.replay.evidence.service_record import has_record
+from regnal.replay.evidence.standbys import was_shut_down
 from regnal.replay.evidence.write_interval import EndEvidence
 from regnal.replay.evidence.write_intervals import (
     MAX_FENCING_DELAY,
@@ -42,14 +46,110 @@ _LAST_SIGNS: tuple[EndEvidence, ...] = ("still", "last_record", "last_sign")
 """The kinds of evidence after which writes may have continued."""
 
 
+Certainty = Literal["measured", "at_most", "at_least"]
+
+PRECISION: Seconds = 0.25
+"""Interval between two probes up to which a change counts as measured."""
+
+SHUTDOWN_DETECTION_TIME: Seconds = 6.0
+"""Time within which an observer notices a smart shutdown."""
+
+
 class KnownStop(NamedTuple):
     """The time from which an outage is counted, and the evidence for it."""
 
     at: Timestamp
-    evidence: EndEvidence | Literal["probe"]
+    evidence: EndEvidence | Literal["probe", "record"]
 
 
-def may_have_begun_earlier(context: OutageContext) -> bool:
+class OutageBounds(NamedTuple):
+    """What is known of the time without an acknowledged commit."""
+
+    start: KnownStop
+    seconds: Seconds
+    certainty: Certainty
+    longest: Seconds | None = None
+    """An upper bound in addition to a lower one, or None."""
+
+
+def find_bounds(context: OutageContext) -> OutageBounds:
+    """Return the start and the duration of the outage.
+
+    It consists of the time without a primary, and of the interruptions that the primaries
+    before and after it have recorded.
+    """
+    outage, end = context.outage, context.end
+    prelude, sequel = outage.prelude, outage.sequel
+    start = KnownStop(min(context.writes_ended, end), outage.before.end_evidence)
+    if prelude is not None and prelude.shortest:
+        is_early = not prelude.is_exact or prelude.until < start.at - RELATED_WINDOW
+        start = start if is_early else KnownStop(prelude.since, "record")
+    else:
+        is_early = prelude is not None or _may_have_begun_earlier(context)
+    resumed = end if sequel is None else sequel.until
+    is_open = outage.ended is None or (sequel is not None and not sequel.is_over)
+    is_shorter = _may_be_shorter(context)
+    is_vague = sequel is not None and not sequel.is_exact and not is_shorter
+    if not (is_early or is_open or is_vague):
+        is_late = sequel and resumed - sequel.periods[-1].last_seen > PRECISION
+        is_bound = is_shorter or bool(is_late and not is_probed(context, start))
+        seconds = max(0.0, resumed - start.at)
+        if is_bound and (delay := find_polling_delay(context)):
+            seconds = math.ceil(seconds + delay)
+        return OutageBounds(start, seconds, "at_most" if is_bound else "measured")
+    earliest = _find_earliest_stop(context) if is_early else start.at
+    if is_open:
+        earliest = None
+    elif prelude and (prelude.shortest or not _may_have_begun_earlier(context)):
+        earliest = prelude.earliest
+    elif earliest is not None and earliest == context.final_heartbeat:
+        # The leader confirms no commit for long after it, so this bound is the close one.
+        start = KnownStop(earliest, "last_beat")
+        return OutageBounds(start, resumed - earliest, "at_most")
+    start = _find_known_stop(context)
+    seconds = max(0.0, _find_known_end(context) - start.at)
+    seconds += sum(one.shortest for one in (prelude, sequel) if one)
+    if prelude is not None and prelude.shortest:
+        blocked = next(one for one in prelude.periods if one.is_blocked)
+        start = KnownStop(blocked.since, "record")
+    longest = None if earliest is None else resumed - earliest
+    return OutageBounds(start, seconds, "at_least", longest)
+
+
+def is_probed(context: OutageContext, start: KnownStop) -> bool:
+    """Return True if the outage began at some time between two probes of the leader's daemon."""
+    crash = context.crashed_backend
+    return (
+        start.evidence == "record"
+        or (start.evidence == "silent" and not context.is_observed)
+        or (crash is not None and crash.timestamp == start.at)
+        or _is_dated_by_clean_exit(context)
+    )
+
+
+def find_polling_delay(context: OutageContext) -> Seconds:
+    """Return how late an observer may have seen the end of writes, or 0 if none dated it."""
+    if context.is_smart_shutdown:
+        return SHUTDOWN_DETECTION_TIME
+    at, evidence = context.writes_ended, context.evidence
+    ended = evidence.first(at, at, ReplicationEnded)
+    is_polled = ended is not None and evidence.histories[ended.member].is_observed
+    is_stream = context.outage.before.end_evidence == "standbys"
+    return POLL_INTERVAL if is_polled and is_stream else 0.0
+
+
+def _may_be_shorter(context: OutageContext) -> bool:
+    return bool(
+        may_have_begun_later(context)
+        or is_resumption_unrecorded(context)
+        # In a smart shutdown, logins are rejected while open sessions can still write.
+        or context.is_smart_shutdown
+        # PostgreSQL recovers from a backend crash without its daemon.
+        or (context.crashed_backend and context.stall)
+    )
+
+
+def _may_have_begun_earlier(context: OutageContext) -> bool:
     """Return True if nothing shows a working primary at `context.writes_ended`."""
     if _is_cut_off(context) or _may_have_been_fenced(context):
         return True
@@ -57,7 +157,13 @@ def may_have_begun_earlier(context: OutageContext) -> bool:
         case "fenced":
             return find_possible_joint_stall(context) is not None
         case "observed":
-            return _is_failure_noticed_after_stall(context)
+            # Only the record shows when a shutdown by another program began.
+            return _is_failure_noticed_after_stall(context) or (
+                _is_dated_by_clean_exit(context)
+                and not has_record(
+                    context.evidence, context.member, context.just_before
+                )
+            )
         case "standbys":
             return (
                 _is_stream_end_noticed_after_stall(context)
@@ -77,6 +183,13 @@ def may_have_begun_earlier(context: OutageContext) -> bool:
             return is_last_sign_unseen(context)
         case evidence:
             return evidence in ("late", "key")
+
+
+def _is_dated_by_clean_exit(context: OutageContext) -> bool:
+    """Return True if writes count until the end of a shutdown that the daemon did not request."""
+    exited = None if context.is_observed else context.exit
+    is_end = exited is not None and exited.timestamp == context.writes_ended
+    return is_end and exited is not None and was_shut_down(exited.content)
 
 
 def _was_status_watched(context: OutageContext) -> bool:
@@ -143,9 +256,10 @@ def may_have_begun_later(context: OutageContext) -> bool:
 
 def _find_unwatched_start(context: OutageContext) -> Timestamp | None:
     """Return when the daemon ended or stalled during a start or a crash recovery of the primary,
-    which PostgreSQL finishes without it. Return None if it did not.
+    which PostgreSQL finishes without it. Return None if it did not. A demoted server starts as a
+    standby.
     """
-    if context.run is None:
+    if context.run is None or context.demoted is not None:
         return None
     evidence, member = context.evidence, context.member
     stalls = evidence.between(
@@ -162,7 +276,7 @@ def _find_unwatched_start(context: OutageContext) -> Timestamp | None:
     return None
 
 
-def find_known_stop(context: OutageContext) -> KnownStop:
+def _find_known_stop(context: OutageContext) -> KnownStop:
     """Return the start of a lower bound."""
     evidence, term, end = context.evidence, context.outage.term, context.end
     stop = KnownStop(min(context.writes_ended, end), context.outage.before.end_evidence)
@@ -195,7 +309,7 @@ def find_known_stop(context: OutageContext) -> KnownStop:
     return stop
 
 
-def find_earliest_stop(context: OutageContext) -> Timestamp | None:
+def _find_earliest_stop(context: OutageContext) -> Timestamp | None:
     """Return the start of an upper bound in addition to a lower one, or None.
 
     The leader's own journal must not make the answer worse than the other journals alone.
@@ -220,7 +334,7 @@ def _find_probed_stop(context: OutageContext, since: Timestamp) -> Timestamp | N
     return max(stops, default=None)
 
 
-def find_known_end(context: OutageContext) -> Timestamp:
+def _find_known_end(context: OutageContext) -> Timestamp:
     """Return the last time at which the outage is known to have lasted."""
     evidence, since, end = context.evidence, context.writes_ended, context.end
     if unseen := context.outage.unseen_successors:

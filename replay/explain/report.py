@@ -109,11 +109,11 @@ class Author(ReportPart):
 
 
 class Outage(ReportPart):
-    """The period during which no member accepted writes."""
+    """The period in which no commit was acknowledged."""
 
     since: Timestamp
     until: Timestamp | None
-    """Time at which writes resumed, or None if the outage lasts to the end of the
+    """Time at which commits completed again, or None if the outage lasts to the end of the
     journals.
     """
 
@@ -139,8 +139,8 @@ class Outage(ReportPart):
     """
 
     excludes_open_sessions: bool = False
-    """True if PostgreSQL hung, and nothing shows that sessions that were already open stopped
-    writing too.
+    """True if PostgreSQL hung or refused new clients, and nothing shows that sessions that were
+    already open stopped writing too.
     """
 
     is_unconfirmed: bool = False
@@ -148,15 +148,16 @@ class Outage(ReportPart):
     kept accepting writes without the key.
     """
 
-    prior_wait: Seconds | None = None
-    """Time before `since` for which commits had already waited for a synchronous standby. None if
-    that was brief or is not known.
+    standby_wait: Seconds | None = None
+    """The part of the outage in which a running primary's commits waited for a synchronous
+    standby. None if that was under a second or is not recorded.
     """
 
+    prior_wait: Seconds | None = None
+    """Further time before `since` in which commits waited. Always None: `seconds` includes it."""
+
     commit_wait: Seconds | None = None
-    """Time after `until` for which commits waited, at most, for the first synchronous standby.
-    None if that was under a second or is not known.
-    """
+    """Further time after `until` in which commits waited. Always None: `seconds` includes it."""
 
     commits_still_wait: bool = False
     """True if no journal shows the end of the wait for the first synchronous standby."""
@@ -205,6 +206,7 @@ PhaseCode = Literal[
     "startup",
     "decision",
     "promotion",
+    "commit_wait",
     "clients_back",
 ]
 
@@ -227,7 +229,7 @@ class Phase(ReportPart):
         # The phase `clients_back` ends when a standby streams, and commits may wait longer.
         # The phase `startup` includes any wait before the start, such as for the DCS.
         labels = {"clients_back": "replication", "startup": "restart"}
-        return labels.get(self.code, self.code)
+        return labels.get(self.code, self.code.replace("_", " "))
 
 
 class Candidate(ReportPart):
@@ -397,7 +399,7 @@ class IncidentTold(ReportPart):
     """True if `outage` is misleading without the reservations in `sentence`."""
 
     commit_wait: Seconds | None = None
-    """The `commit_wait` of the report's outage."""
+    """Further time after `outage` in which commits waited. Always None: `outage` includes it."""
 
     group: int | None = None
     """The Citus group, or None if the cluster does not use Citus."""

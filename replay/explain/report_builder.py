@@ -103,7 +103,6 @@ def build_list_entry(
         outage_began=None if outage is None else outage.since,
         outage_accuracy=None if outage is None else outage.accuracy,
         has_caveats=bool(outage and describe_caveats(outage, incident.member)),
-        commit_wait=None if outage is None else outage.commit_wait,
         acknowledged_by=acknowledged_by,
         recorded_as=recorded_as,
     )

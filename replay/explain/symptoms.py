@@ -117,6 +117,10 @@ class EmptyDataDirectory(Symptom):
     """A data directory that the daemon found empty or inaccessible."""
 
 
+class Refusal(Symptom):
+    """A PostgreSQL server that ran but refused new clients."""
+
+
 class FullDisk(Symptom):
     """A lack of disk space when PostgreSQL failed."""
 
@@ -253,10 +257,12 @@ class SilentStandbys(Symptom):
 
 @dataclass(frozen=True, kw_only=True)
 class Demotion(Symptom):
-    """A demotion for lack of the leader key, without a recorded stall or DCS error."""
+    """A demotion without a recorded stall or DCS error."""
 
-    preceded_by: Literal["renewal", "failed_renewal"] | None
-    """The last attempt to renew the key, or None if the records begin afterward."""
+    preceded_by: (
+        Literal["renewal", "failed_renewal", "key_loss", "start_timeout"] | None
+    )
+    """What the records show before it, or None if they show no reason."""
 
 
 PortState = Literal["answers", "refused", "closed", "hangs", "silent", "unresolved"]

@@ -9,10 +9,11 @@ from regnal.messages.postgres import (
     PostmasterExited,
     ReplicationEnded,
 )
-from regnal.replay.evidence.decoding import BackendCrashed
+from regnal.replay.evidence.decoding import BackendCrashed, is_synchronous
 from regnal.replay.evidence.evidence import Evidence, Timestamp, is_observed
 from regnal.replay.evidence.incidents import DetectedIncident
 from regnal.replay.evidence.minor_incident import MinorIncident, format_names
+from regnal.replay.evidence.service_record import has_record
 from regnal.replay.evidence.standbys import was_shut_down
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.evidence.write_interval import WriteInterval
@@ -23,13 +24,18 @@ from regnal.replay.explain.clauses import (
     describe_cause,
     describe_caveats,
     describe_duration,
+    describe_standby_wait,
     describe_successor,
     join_clauses,
 )
 from regnal.replay.explain.data_loss import calculate_loss
 from regnal.replay.explain.findings import CauseAnalysis, CauseFinding
 from regnal.replay.explain.minor_causes import DEFAULT_CAUSES
-from regnal.replay.explain.outage import measure_outage, split_into_phases
+from regnal.replay.explain.outage import (
+    measure_interruption,
+    measure_outage,
+    split_into_phases,
+)
 from regnal.replay.explain.outage_bounds import (
     find_possible_recovery,
     was_resumed_manually,
@@ -112,7 +118,9 @@ def explain_incident(
         member=incident.member,
         successor=incident.successor,
         timeline=promotion.content.timeline if promotion else None,
-        outage=measure_outage(context) if context else None,
+        outage=measure_outage(context)
+        if context
+        else measure_interruption(incident.minor_incidents[0].interruption),
         analysis=analysis,
         sentence=summarize_incident(evidence, incident, analysis),
         remedy=remedy,
@@ -150,6 +158,8 @@ def summarize_incident(
     headline = describe_cause(analysis.root, _find_subject(incident, analysis.root))
     if outage is None:
         text = incident.minor_incidents[0].text
+        if analysis.root.code == "clients_refused":
+            text += f"; its daemon reported: {analysis.root.detail}"
         if incident.kind not in DEFAULT_CAUSES and analysis.root.code == "unknown":
             members = incident.minor_incidents[0].members
             return join_clauses((text, "the journals do not show why"), *members)
@@ -165,6 +175,8 @@ def summarize_incident(
     if is_failure and not outage.is_overlap:
         parts += _describe_detection(context)
         parts += _describe_stall(context, analysis)
+        if context.fenced and analysis.root.code != "fenced_by_guard":
+            parts.append(f"the guard of {outage.member} killed PostgreSQL")
         if skipped := context.skipped_recovery:
             parts.append(f"{skipped.member} {describe_source_record(skipped)}")
     if incident.kind == "cluster_stopped":
@@ -188,16 +200,11 @@ def summarize_incident(
             describe_duration(measured)
             + describe_caveats(measured, outage.member)
             + describe_pg_upgrade_time(context)
+            + describe_standby_wait(measured)
             + (_describe_open_end(context) if outage.ended is None else "")
         )
-        if (wait := measured.commit_wait) is not None:
-            parts.append(
-                f"commits then waited up to {wait:.2f} s for a synchronous standby"
-            )
-        elif measured.commits_still_wait:
-            parts.append(
-                "commits then waited for a synchronous standby, and no journal shows the end of that wait"
-            )
+        if _is_wait_unknown(context):
+            parts.append("whether commits then waited for a standby is unknown")
     loss = calculate_loss(context, analysis.root.code)
     if loss is not None:
         parts.append(loss.sentence)
@@ -268,7 +275,7 @@ def _describe_detection(context: OutageContext) -> list[str]:
     # start of the outage gives no detection time.
     if first is None or isinstance(first.content, DemotePostgres):
         return []
-    if measure_outage(context).certainty != "measured":
+    if context.outage.prelude or measure_outage(context).certainty != "measured":
         return []
     if context.outage.before.end_evidence == "silent":
         return []  # These messages show the end of a hang, not its detection.
@@ -349,6 +356,17 @@ def _describe_takeover(context: OutageContext, analysis: CauseAnalysis) -> str:
         if was_resumed_manually(context):
             why = " by a manual promotion during a pause"
     return describe_successor(outage.member, outage.successor, timeline) + why
+
+
+def _is_wait_unknown(context: OutageContext) -> bool:
+    """Return True if the next primary may have held its commits, and has no record of them."""
+    successor = context.outage.successor
+    return (
+        successor is not None
+        and is_synchronous(context.settings)
+        and not context.is_led_by_patroni
+        and not has_record(context.evidence, successor, context.end)
+    )
 
 
 def _describe_open_end(context: OutageContext) -> str:

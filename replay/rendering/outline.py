@@ -62,6 +62,7 @@ KINDS = {
     "switchover_failed": "a switchover failed",
     "synchronous_changed": "the synchronous standbys changed",
     "commits_waited": "commits waited for a standby",
+    "unresponsive": "the primary did not respond",
     "wraparound": "PostgreSQL refused writes to avoid a wraparound",
     "paused": "automatic failover was paused",
     "cluster_stopped": "the cluster was stopped",
@@ -141,7 +142,7 @@ def heading(report: Story) -> tuple[str, str]:
     length = f"; incident duration {seconds:.1f} s"
     resumed = None if report.outage is None else report.outage.until
     if report.outage and resumed is not None:
-        ended = max(report.ended, resumed + (report.outage.commit_wait or 0.0))
+        ended = max(report.ended, resumed)
         seconds = ended - began
     if resumed is not None and began + seconds - resumed >= MIN_RECOVERY:
         length = f"; {seconds:.1f} s including recovery"
@@ -189,7 +190,7 @@ def build_headline(report: Story) -> str:
         or describe_caveats(outage, report.former)
     ):
         return f"{title}."
-    length = format_outage_duration(outage.seconds, outage.accuracy, outage.commit_wait)
+    length = format_outage_duration(outage.seconds, outage.accuracy)
     return f"{title}, with no writes for {length}."
 
 

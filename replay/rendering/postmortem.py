@@ -4,6 +4,7 @@ Every section is complete, so the document can be pasted without editing. It has
 placeholders for information that the journals cannot provide.
 """
 
+import math
 from collections.abc import Iterator, Sequence
 
 from regnal.replay.evidence.wall_clock import format_clock
@@ -11,6 +12,7 @@ from regnal.replay.explain.clauses import (
     APPROXIMATE_ENDINGS,
     QUALIFIERS,
     describe_caveats,
+    describe_standby_wait,
 )
 from regnal.replay.explain.report import Advice, Outage, Phase, Story
 from regnal.replay.rendering.outline import (
@@ -99,9 +101,11 @@ def _format_outage(report: Story, outage: Outage) -> str:
     length = f"{QUALIFIERS[outage.certainty]}{outage.seconds:.1f} s"
     if outage.is_approximate:
         length = f"about {outage.seconds:.1f} s{APPROXIMATE_ENDINGS[outage.certainty]}"
+    if outage.longest is not None:
+        length += f" and at most {math.ceil(10 * outage.longest) / 10} s"
     return (
         f"{length}, from {format_clock(outage.since)} to {until}"
-        f"{describe_caveats(outage, report.former)}"
+        f"{describe_caveats(outage, report.former)}{describe_standby_wait(outage)}"
     )
 
 

@@ -36,6 +36,7 @@ PHASES = {
     "startup": "until PostgreSQL accepted writes",
     "decision": "until a member acquired the lease",
     "promotion": "until PostgreSQL accepted writes",
+    "commit_wait": "until commits completed",
     "clients_back": "until a standby streamed again",
 }
 
@@ -62,6 +63,7 @@ URGENT_WARNINGS = (
     "SEVERAL_CLUSTERS",
     "REGNAL_LOG",
     "NEWER_OUTAGE",
+    "JOURNAL_STOPPED",
 )
 """Codes of the warnings that the administrator must see before taking any action."""
 
@@ -72,6 +74,7 @@ LOG_NOTES = ("CLOCK_SKEW", "ZONE_ASSUMED", "MEMBER_ASSUMED", "OTHER_INCIDENTS")
 JOURNAL_NOTES = (
     "DAMAGED",
     "JOURNAL_ENDS_EARLY",
+    "JOURNAL_GAP",
     "RECENT_RECORDS_ONLY",
     "OTHER_INCIDENTS",
 )
@@ -150,9 +153,18 @@ def _describe_phase(phase: Phase, report: Story) -> str:
     if phase.code == "decision" and report.leader == report.former:
         return "until the promotion began"  # The member may have kept its lease.
     text = PHASES[phase.code]
+    if (
+        phase.code == "commit_wait"
+        and report.outage
+        and report.outage.commits_still_wait
+    ):
+        return "at least; no journal shows its end"
     if phase.code == "clients_back":
         return f"at most, {text}"
-    if phase.code in ("startup", "promotion") and report.outage is not None:
+    if (
+        phase.code in ("startup", "promotion", "commit_wait")
+        and report.outage is not None
+    ):
         is_bound = phase.what.endswith(POLLED) or report.outage.certainty == "at_most"
         return f"at most, {text}" if is_bound else text
     if phase.code != "detection":

@@ -85,9 +85,7 @@ def _render_entry(
     kind = {"outage": "bad", "degraded": "heading"}.get(one.weight, "dim")
     outage = ""
     if one.outage and not one.has_caveats:
-        length = format_outage_duration(
-            one.outage, one.outage_accuracy, one.commit_wait
-        )
+        length = format_outage_duration(one.outage, one.outage_accuracy)
         outage = f"  no writes for {length}"
     state = "" if one.acknowledged_by is None else "  acknowledged"
     group = "" if one.group is None else f"group {one.group}  "

@@ -127,7 +127,7 @@ def simulate_outcome(
 ) -> Outcome:
     """Simulate the reported incident under the scenario's circumstances."""
     evidence = investigation.evidence
-    recorded = _describe_recording(report, evidence)
+    recorded = _describe_recording(report)
     try:
         for name in scenario.changes.parameters:
             if name not in _SIMULATED_PARAMETERS:
@@ -196,21 +196,13 @@ def simulate_outcome(
     )
 
 
-def _describe_recording(report: Story, evidence: Evidence) -> Outcome:
+def _describe_recording(report: Story) -> Outcome:
     """Return the outcome that the journals show."""
-    outage, seconds, certainty = report.outage, None, None
-    if outage is not None:
-        # The simulated clients also wait for the first synchronous standby.
-        seconds = outage.seconds + (outage.commit_wait or 0.0)
-        certainty = "at_least" if outage.commits_still_wait else outage.certainty
-    elif report.kind == "commits_waited":
-        seconds = report.ended - report.began
-        has_ended = evidence.covers(report.former or "", report.ended + 0.001)
-        certainty = "measured" if has_ended else "at_least"
+    outage = report.outage
     return Outcome(
         basis="recorded",
-        recorded_outage=None if seconds is None else round(seconds, 1),
-        recorded_certainty=certainty,
+        recorded_outage=None if outage is None else round(outage.seconds, 1),
+        recorded_certainty=None if outage is None else outage.certainty,
         recorded_loss=None if report.loss is None else report.loss.sentence,
     )
 
@@ -388,9 +380,10 @@ def _check_baseline(report: Story, baseline: Sequence[FaultOutcome]) -> None:
     if outage is None:
         return
     shortest = min(one.outage for one in baseline)
-    recorded = outage.seconds + (outage.commit_wait or 0.0)
-    has_upper_bound = outage.certainty != "at_least" and not outage.commits_still_wait
-    if has_upper_bound and shortest > recorded + BASELINE_TOLERANCE:
+    if (
+        outage.certainty != "at_least"
+        and shortest > outage.seconds + BASELINE_TOLERANCE
+    ):
         raise CannotSimulate(
             f"without any change, the simulated outage lasts {shortest:.1f} s, so the real one "
             "ended for reasons that cannot be simulated"

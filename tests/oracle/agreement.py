@@ -12,6 +12,7 @@ from regnal.journal.public_events import EventReader
 from regnal.journal.reader import JournalRecord, scan
 from regnal.messages.incidents import IncidentOpened
 from regnal.replay.explain.investigation import NoSuchIncident
+from regnal.replay.explain.report_builder import OUTAGE_KINDS
 from regnal.replay.sources.journal_set import open_journals
 from regnal.replay.tracing import group_traces, read_spans
 
@@ -47,7 +48,7 @@ def compare_lists(found, journals, listed):
     traced = list_traces(list(journals.values()))
     selected = {one.name for name in traced if (one := select(found, name))}
     for one in listed:
-        if one.weight != "outage" or one.outage is None:
+        if one.weight != "outage" or one.kind not in OUTAGE_KINDS:
             continue
         if {*recorded, *merged}.isdisjoint(one.recorded_as):
             if not is_known_to_be_unrecorded(found, one):
@@ -89,6 +90,11 @@ def compare_events(found, journals, was_dcs_down, holds=(), tolerance=TOLERANCE)
             continue
         outage = found.build_report(incident, with_records=False).outage
         bound, reported = (outage.certainty, outage.seconds) if outage else ("none", 0)
+        # The event ends at the promotion, and a standby cannot see what the leader records.
+        parts = (
+            (incident.outage.prelude, incident.outage.sequel) if incident.outage else ()
+        )
+        recorded = sum(one.until - one.since for one in parts if one)
         waited = (
             TAKEOVER_AFTER if event.data.get("symptom") == "heartbeat_timeout" else 0
         )
@@ -103,7 +109,9 @@ def compare_events(found, journals, was_dcs_down, holds=(), tolerance=TOLERANCE)
         is_long = (
             bound != "at_least" and seconds > reported + waited + unseen + tolerance
         )
-        is_short = bound != "at_most" and seconds < reported - held - tolerance
+        is_short = (
+            bound != "at_most" and seconds < reported - held - recorded - tolerance
+        )
         # A standby has no symptom of a hang or a stop that the leader could not publish.
         last = incident.outage and incident.outage.before
         is_unseen = last and (

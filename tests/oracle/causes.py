@@ -1,11 +1,22 @@
 """Check what reports say about causes, members and lost transactions."""
 
+import re
+
+from regnal.replay.explain.report_builder import OUTAGE_KINDS
 from regnal.replay.fakes.postgres import BYTES_PER_RECORD
 from tests.oracle.durations import DETECTION_TIME, EPOCH, TOLERANCE
 from tests.oracle.faults import CAUSES_OF, CONSEQUENCES, TRACELESS, TRUE_CAUSES
 from tests.oracle.paragraph import UNKNOWN
 
 OTHER_RECORDS = 5
+
+CIRCUMSTANCES = {
+    r"(cluster|failover) (was|had been|is no longer) paused|during a pause": {"paused"},
+    r"was cut off|while other members could": {
+        *("leader_cut_off_from_members", "leader_cut_off_from_dcs")
+    },
+}
+"""The words that state a circumstance, and the causes of which one must be true."""
 
 
 def check_cause(report, view, truth):
@@ -18,11 +29,12 @@ def check_cause(report, view, truth):
         kind for at, kind, _ in truth.faults if at <= report.ended - EPOCH + 0.01
     }
     true = {cause for kind in started for cause in TRUE_CAUSES.get(kind, ())}
+    yield from check_circumstances(report, true)
     # The manual defines a lost host as the end of both.
     is_killed = started & {"kill_daemon", "kill_daemon_and_guard"}
     if is_killed and started & {"kill_postgres", "stop_postgres"}:
         true.add("host_lost")
-    if report.outage is None:
+    if report.kind not in OUTAGE_KINDS:
         true |= CONSEQUENCES
     is_clear = view.name == "all" and len(truth.faults) == 1
     if verdict.certainty == "unknown":
@@ -35,6 +47,17 @@ def check_cause(report, view, truth):
         return
     elif true.isdisjoint((verdict.root, *verdict.alternatives)):
         yield "false probable cause", f"{verdict.root}, or else {verdict.alternatives}"
+
+
+def check_circumstances(report, true):
+    """A pause or a partition that is stated without doubt is among the `true` causes."""
+    verdict = report.verdict
+    texts = (verdict.sentence, verdict.remedy, *(one.text for one in report.episodes))
+    for clause in "; ".join(texts).lower().split("; "):
+        for pattern, causes in CIRCUMSTANCES.items():
+            is_stated = re.search(pattern, clause) and "probably" not in clause
+            if is_stated and true.isdisjoint(causes):
+                yield "invented circumstance", clause
 
 
 def find_failover(reading, truth):

@@ -20,6 +20,9 @@ DETECTION_TIME = 12.0
 
 TTL = 30.0
 
+MAX_FACTOR = 4
+"""Factor by which a lower bound from all journals may be too small."""
+
 UNWATCHED = {"kill_daemon", "kill_daemon_and_guard", "freeze_daemon"}
 """The faults during which no daemon sees what else happens to its PostgreSQL."""
 
@@ -106,10 +109,8 @@ def check_duration(reading, view, truth):
         yield "weak bound", actual
     if report.outage.stalled_since is not None:
         most += report.outage.since - report.outage.stalled_since
-    # A wait of less than a second is not reported, and the client records no such gap.
-    most += said.wait or TOLERANCE
-    if said.prior_wait:
-        least, most = least + said.prior_wait - TOLERANCE, inf
+    # A wait of less than a second can fall between two probes.
+    most += TOLERANCE * truth.is_synchronous
     kinds = {kind for _, kind, _ in truth.faults}
     if "freeze_postgres" in kinds and kinds & UNWATCHED:
         most += (
@@ -119,15 +120,15 @@ def check_duration(reading, view, truth):
         yield "too long", actual
     elif most < own - TOLERANCE:
         yield "too short", actual
-    elif gaps and report.outage.until is not None:
+    elif gaps:
         # Only the application can tell whether it reached a primary that kept committing.
         knowable = total(own_part(reading, truth.without_any_commits, view, truth))
         slack = slack_of_a_bound(gaps[0], view, truth)
-        figure = report.outage.seconds + said.prior_wait
-        if (
-            not knowable - slack < figure + (said.wait or 0)
-            or figure > total(gaps) + slack
-        ):
+        figure, is_over = report.outage.seconds, report.outage.until is not None
+        is_close = knowable - slack < figure <= total(gaps) + slack
+        # With both bounds, the reader knows how little is known.
+        is_small = figure * MAX_FACTOR < knowable - 2 * TOLERANCE and most == inf
+        if (is_over and not is_close) or (is_small and view.name == "all"):
             yield "weak bound", actual
 
 
@@ -162,14 +163,12 @@ def slack_of_a_poll(truth):
 
 
 def check_wait(reading, view, truth):
-    """The wait after an outage is an upper bound, but a close one."""
-    wait, until = reading.said.wait, reading.period.until
-    if wait is None or wait == inf:
-        return
-    gaps = during(Period(until, until + wait), truth.without_commits, view)
-    actual = max((one.until for one in gaps), default=until) - until
-    if wait > actual + slack_of_a_poll(truth):
-        yield "long wait", f"commits waited {actual:.1f} s"
+    """A wait that is named as a part of the outage is recorded, and so is close to the truth."""
+    wait, period = reading.said.wait, reading.period
+    gaps = sum(max(0, period.overlap(one)) for one in truth.without_commits)
+    down = sum(max(0, period.overlap(one)) for one in truth.without_primary)
+    if wait and wait > gaps - down + 2 * TOLERANCE and not truth.two_primaries:
+        yield "long wait", f"commits waited {gaps - down:.1f} s"
 
 
 def check_phases(reading, view, truth):
@@ -223,17 +222,20 @@ def compare_views(complete, partial, view, truth):
 
 def measure_error(said, actual):
     """Return how far the closer of the stated bounds is from the actual duration."""
-    least, most = (one + said.prior_wait for one in said.seconds)
-    return min(abs(one - actual) for one in (least, most, most + (said.wait or 0)))
+    return min(abs(one - actual) for one in said.seconds)
 
 
 def check_commit_waits(found, readings, view, truth):
-    """While commits are said to wait, none is acknowledged."""
+    """While a running primary is said to serve nobody, no commit is acknowledged. Every such
+    period is reported.
+    """
     waits = [
         Period(minor.started - EPOCH, minor.ended - EPOCH)
         for one in found.incidents
         for minor in one.minor_incidents
-        if minor.kind == "commits_waited"
+        if minor.interruption
+        and minor.interruption.is_exact
+        and minor.interruption.shortest
     ]
     kinds = {kind for _, kind, _ in truth.faults}
     # The journals do not show the settings of sessions, as the manual says.
@@ -243,14 +245,19 @@ def check_commit_waits(found, readings, view, truth):
             yield "invented wait", f"{wait}, but for {actual:.1f} s"
     if view.name != "all" or kinds & UNWATCHED:
         return
-    known = [*waits, *truth.without_primary]
+    known = [*truth.without_primary, *(one.period for one in readings)]
     known += [
-        Period(one.period.since, one.period.until + (one.said.wait or 0))
-        for one in readings
+        Period(minor.interruption.earliest - EPOCH, minor.ended - EPOCH)
+        for one in found.incidents
+        for minor in one.minor_incidents
+        if minor.interruption
     ]
+    # A daemon that does not run records nothing.
+    is_probed = not any(one.kind != "store_outage" for one in truth.lasting)
+    limit = 3 * TOLERANCE if is_probed else DETECTION_TIME * min(len(truth.faults), 2)
     for gap in truth.without_any_commits:
         covered = sum(max(0, gap.overlap(one)) for one in known)
-        if gap.seconds - covered > DETECTION_TIME * min(len(truth.faults), 2):
+        if gap.seconds - covered > limit:
             yield "missed wait", str(gap)
 
 

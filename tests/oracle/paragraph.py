@@ -26,11 +26,8 @@ class Paragraph(NamedTuple):
     figure: float | None
     """The first number in that statement, if it is exact."""
 
-    prior_wait: float
-    """The shortest time for which commits had waited before it."""
-
     wait: float | None
-    """The longest time for which commits then waited."""
+    """The part of the outage in which commits waited for a standby."""
 
     wal_bytes: Bounds
     lost: Bounds
@@ -49,8 +46,7 @@ def read_paragraph(report):
     successor = re.search(
         r"(pg\d) (?:took over|resumed as primary)|no member (?:took|was left)", text
     )
-    wait = re.search(r"commits then waited (?:up to ([\d.]+) s)?", text)
-    prior = re.search(r"after commits had waited (\d+) s or more", text)
+    wait = re.search(r"including a ([\d.]+) s commit wait", text)
     figure = re.search(r"unavailable for (?:at most |at least )?([\d.]+) s", text)
     return Paragraph(
         text,
@@ -58,8 +54,7 @@ def read_paragraph(report):
         successor and (successor[1] or ""),
         read_duration(text),
         figure and float(figure[1]),
-        float(prior[1]) if prior else 0,
-        wait and float(wait[1] or inf),
+        wait and float(wait[1]),
         read_lost_wal(text),
         *read_loss(text),
     )

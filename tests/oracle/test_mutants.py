@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from regnal.replay.explain import classify, data_loss, outage, verdict
+from regnal.replay.evidence import interruptions
+from regnal.replay.explain import classify, data_loss, outage, outage_bounds, verdict
 from tests.mutations.mutant import Patch, always, patched
 from tests.oracle.checks import check_views
 from tests.oracle.runs import NAMES, View, draw_views, parse_run
@@ -48,6 +49,16 @@ MUTANTS = {
         LOST_HOST,
         "false probable cause",
     ),
+    **{
+        f"every failover happens {circumstance}": (
+            changing_result(
+                verdict, "describe_successor", f"{{}} {circumstance}".format
+            ),
+            LOST_HOST,
+            "invented circumstance",
+        )
+        for circumstance in ("during a pause", "after the leader was cut off")
+    },
     "the loss is always unknown": (
         always(data_loss, "_find_divergence_check", None),
         LOST_HOST,
@@ -87,16 +98,34 @@ MUTANTS = {
         "too long",
     ),
     "a wait for commits is 10 s too long": (
-        changing_result(
-            outage, "_measure_commit_wait", lambda wait: wait and wait + 10
+        Patch(
+            verdict,
+            "describe_standby_wait",
+            lambda _: lambda _: ", including a 10.0 s commit wait",
         ),
         LOST_STANDBY,
         "long wait",
     ),
     "the leader's own journal makes the answer worse": (
-        always(outage, "find_earliest_stop", None),
+        always(outage_bounds, "_find_earliest_stop", None),
         "3 2 35 cut_off @primary 25",
         "worse answer",
+    ),
+    "a true lower bound is five times too small": (
+        changing_result(
+            outage,
+            "find_bounds",
+            lambda one: one._replace(
+                seconds=one.seconds / 5, certainty="at_least", longest=None
+            ),
+        ),
+        LOST_HOST,
+        "weak bound",
+    ),
+    "a wait without a failover is omitted": (
+        always(interruptions, "_is_notable", False),
+        "1 1 35 refuse_clients @primary 8",
+        "missed wait",
     ),
 }
 

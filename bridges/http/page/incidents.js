@@ -22,8 +22,10 @@ function describeCause({ cause, root, is_sure: isSure }) {
 /* Each of these two functions returns the text of a cell, a note and a class. */
 function describeOutage({ outage, outage_accuracy: accuracy, commit_wait: wait, cause, weight }) {
   if (typeof outage !== "number") return [cause && weight === "degraded" ? "none" : "unknown", null, "muted"];
+  // A diagnosis of a release up to 0.4.0 has a separate upper bound for the wait of commits.
+  if (wait && accuracy !== "at_least") return [`${BOUNDS.at_most}${(outage + wait).toFixed(2)} s`];
   const rounded = outage < 1 ? "about 1 s or less" : `about ${Math.round(outage)} s`;
-  return [accuracy === "approximate" ? rounded : `${entry(BOUNDS, accuracy) ?? ""}${outage.toFixed(2)} s`, wait && `+ up to ${wait.toFixed(2)} s commit wait`];
+  return [accuracy === "approximate" ? rounded : `${entry(BOUNDS, accuracy) ?? ""}${outage.toFixed(2)} s`];
 }
 
 function describeLoss({ loss, cause, what, member, leader }) {

@@ -63,11 +63,21 @@ def format_cause(incident: ServedIncident) -> str | None:
 
 def format_outage(incident: ServedIncident) -> str | None:
     """Return the time without writes and its accuracy, or None if it is not known."""
-    if (seconds := incident.get("outage")) is None:
+    measured = read_outage(incident)
+    return None if measured is None else format_outage_duration(*measured)
+
+
+def read_outage(incident: ServedIncident) -> tuple[float, str | None] | None:
+    """Return the seconds without a commit and their accuracy, or None if they are unknown.
+
+    A diagnosis of a release up to 0.4.0 has a separate upper bound for the wait of commits.
+    """
+    seconds, accuracy = incident.get("outage"), incident.get("outage_accuracy")
+    if seconds is None:
         return None
-    return format_outage_duration(
-        seconds, incident.get("outage_accuracy"), incident.get("commit_wait")
-    )
+    if (wait := incident.get("commit_wait")) and accuracy != "at_least":
+        return seconds + wait, "at_most"
+    return seconds, accuracy
 
 
 def open_incidents(incidents: Iterable[ServedIncident]) -> list[ServedIncident]:

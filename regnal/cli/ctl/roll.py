@@ -7,13 +7,14 @@ from dataclasses import replace
 import click
 
 from regnal.cli.ctl.completion import completer
-from regnal.cli.ctl.incident_lists import gather_incidents
+from regnal.cli.ctl.incident_lists import gather_incidents, read_outage
 from regnal.cli.ctl.list import print_members
 from regnal.cli.ctl.member_selection import force_option, group_option, hold_option
 from regnal.cli.ctl.modes import reject_unused
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
+from regnal.messages.incidents import format_outage_duration
 from regnal.operations.exclusion import check_roll_may_run, reject_during_local_restore
 from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.poolers import HoldMode
@@ -272,12 +273,16 @@ def _print_plan(
 def _print_expected_pause(session: CtlSession, view: ClusterView) -> None:
     """Print how long writes stopped during earlier switchovers."""
     planned = [
-        float(one["outage"])
+        measured
         for one in gather_incidents(CtlMemberClient(session), view).incidents
-        if one.get("change") == "planned" and one.get("outage") is not None
+        if one.get("change") == "planned" and (measured := read_outage(one))
     ]
     if planned:
-        sample = "the last one" if len(planned) == 1 else f"the last {len(planned)}"
-        click.echo(
-            f"The switchover stops writes briefly: {max(planned):.2f} s at most in {sample}"
-        )
+        longest, accuracy = max(planned, key=lambda one: one[0])
+        if any(one == "at_least" for _, one in planned):
+            accuracy = "at_least"
+        length = format_outage_duration(longest, accuracy)
+        sample = "the last one"
+        if len(planned) > 1:
+            sample = f"the longest of the last {len(planned)}"
+        click.echo(f"The switchover stops writes briefly: {length} in {sample}")

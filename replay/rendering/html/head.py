@@ -6,6 +6,7 @@ from regnal.replay.explain.causes import CAUSES
 from regnal.replay.explain.clauses import QUALIFIERS, describe_caveats, join_clauses
 from regnal.replay.explain.data_loss import format_size
 from regnal.replay.explain.report import Author, Loss, Outage, Phase, Story
+from regnal.replay.explain.report_builder import OUTAGE_KINDS
 from regnal.replay.rendering.html.markup import Content, Markup, join, tag
 from regnal.replay.rendering.html.values import format_duration, render_time
 from regnal.replay.rendering.outline import build_headline, describe_author
@@ -161,7 +162,7 @@ def _describe_transactions(loss: Loss) -> str:
 
 
 def _render_leader(report: Story) -> Markup:
-    if report.outage is None:
+    if report.outage is None or report.kind not in OUTAGE_KINDS:
         caption = (
             "there was no leader"
             if report.leader is None

@@ -208,15 +208,6 @@ def test_timestamps_are_converted_to_the_journal_format() -> None:
     assert journal_time("soon") == ""
 
 
-@pytest.mark.parametrize(("weight", "outage"), [("outage", 30.0), ("degraded", None)])
-def test_blocked_commits_are_an_outage_although_the_primary_ran(weight, outage):
-    period = {"kind": "commits_waited", "weight": weight, "began": 50.0, "ended": 80.0}
-    judged = parse_verdict(
-        "x", json.dumps({**REPORT, **period, "outage": None}).encode()
-    )
-    assert judged.outage == outage
-
-
 def test_loss_is_taken_from_the_report():
     loss = {
         "wal_bytes": 9,

@@ -5,7 +5,6 @@ import json
 import pytest
 
 from regnal.journal.reader import JournalRecord
-from regnal.messages.availability import LoginChecked
 from regnal.messages.base import Message
 from regnal.messages.lease import LeaseUnconfirmed, RenewLeader
 from regnal.messages.postgres import (
@@ -83,22 +82,6 @@ def exited(pid: int) -> PostmasterExited:
     return PostmasterExited(
         pid=pid, exit_status=None, signal=9, expected=False, control=None
     )
-
-
-@pytest.mark.parametrize(("lost_at", "began"), [(50.0, 50.0), (10.0, 47.0)])
-def test_shutdown_by_another_program_begins_when_the_sessions_end(
-    lost_at: float, began: float
-) -> None:
-    journal = TrackedJournal()
-    journal.append(5.0, primary(postmaster_pid=100))
-    journal.append(lost_at, primary(postmaster_pid=100, process="unresponsive"))
-    journal.append(
-        53.0, LoginChecked(postmaster_pid=100, error="", is_shutting_down=True)
-    )
-    journal.append(
-        70.0, exited(100).model_copy(update={"control": control("shut down")})
-    )
-    assert journal.postgres == [(5.0, "primary"), (began, "stopping"), (70.0, "absent")]
 
 
 def test_late_observation_of_an_exited_postmaster_is_ignored() -> None:

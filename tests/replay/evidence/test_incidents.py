@@ -2,9 +2,7 @@
 
 import pytest
 
-from regnal.messages.application_name import PLACEHOLDER
 from regnal.replay.evidence.incidents import DetectedIncident
-from regnal.replay.evidence.member_history import UnconfirmedWal
 from tests.replay.scenarios import WALL, Scenario
 
 
@@ -138,59 +136,6 @@ def test_long_replication_interruption_is_reported() -> None:
     scenario = Scenario("pg1", "pg2").streams_end(50.0)
     scenario.lane("pg2", "replication", 60.0, "streaming")
     assert summarize(scenario) == [("replica_lost", "degraded", "pg2")]
-
-
-def test_commits_that_waited_for_a_standby_are_an_outage() -> None:
-    """SYNC-03: a primary exists, but no client can commit."""
-    scenario = Scenario("pg1", "pg2", synchronous_mode="on").waits_for("pg1", "pg2")
-    scenario.confirms("pg2", 1000, leader="pg1").waits_for("pg1", PLACEHOLDER, at=50.0)
-    scenario.waits_for("pg1", "pg2", at=80.0)
-    assert summarize(scenario) == [("commits_waited", "outage", "pg1")]
-    text = only_incident(scenario).minor_incidents[0].text
-    assert text.startswith("pg1 had lost pg2, and its commits waited 30.0 s")
-
-
-def test_commit_wait_that_has_not_ended_is_reported_as_such() -> None:
-    scenario = Scenario("pg1", "pg2", synchronous_mode="on").waits_for("pg1", "pg2")
-    scenario.confirms("pg2", 1000, leader="pg1").waits_for("pg1", PLACEHOLDER, at=50.0)
-    text = only_incident(scenario).minor_incidents[0].text
-    assert "at least" in text
-    assert "still waiting" in text
-
-
-def test_commits_blocked_by_an_unresponsive_standby_name_that_standby() -> None:
-    """The standby was checked 8 s after it became unresponsive, and another replaced
-    it.
-    """
-    scenario = Scenario("pg1", "pg2", "pg3", synchronous_mode="on").waits_for(
-        "pg1", "pg2"
-    )
-    for at in (50.0, 60.0):
-        scenario.position("pg1", at, int(at * 100))
-    scenario.tracks["pg1"].unconfirmed.append(
-        UnconfirmedWal(scenario.when(61.0), "pg2", 5200, 1.0)
-    )
-    scenario.waits_for("pg1", "pg3", at=61.5)
-    assert summarize(scenario) == [("commits_waited", "degraded", "pg1")]
-    text = only_incident(scenario).minor_incidents[0].text
-    assert text.startswith("commits on pg1 waited about 9.5 s for pg2")
-
-
-def test_blocked_commits_are_reported_separately_from_a_later_leader_loss() -> None:
-    scenario = Scenario("pg1", "pg2", synchronous_mode="on").waits_for("pg1", "pg2")
-    scenario.confirms("pg2", 1000, leader="pg1").waits_for("pg1", PLACEHOLDER, at=50.0)
-    scenario.vanish("pg1", 80.0).key(None, 110.0)
-    assert summarize(scenario) == [
-        ("commits_waited", "outage", "pg1"),
-        ("leaderless", "outage", "pg1"),
-    ]
-
-
-def test_waiting_for_the_first_standby_is_not_an_incident() -> None:
-    scenario = Scenario("pg1", "pg2", synchronous_mode="on").waits_for(
-        "pg1", PLACEHOLDER
-    )
-    assert summarize(scenario.waits_for("pg1", "pg2", at=80.0)) == []
 
 
 def test_rejected_request_is_reported_with_its_response() -> None:

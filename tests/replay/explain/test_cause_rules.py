@@ -333,6 +333,13 @@ def no_guard() -> Scenario:
     return scenario.lane("pg1", "postgres", 60.4, "absent").leads("pg2", 61.0)
 
 
+def refusing_postgres() -> Scenario:
+    scenario = three_members().mark(
+        "pg1", 40.0, "service_changed", state="refusing", obstacle="data_directory"
+    )
+    return scenario.steps_down("pg1", 50.0, "CLIENTS_WAIT").leads("pg2", 51.0)
+
+
 def unresponsive_postgres() -> Scenario:
     """PostgreSQL is running but unresponsive to clients."""
     scenario = three_members().lane("pg1", "service", 40.0, "silent")
@@ -584,6 +591,7 @@ CASES = [
     Case("the_daemon_vanished_alone", daemon_dies_first, "daemon_killed"),
     Case("it_could_not_be_fenced", no_guard, "fencing_failed"),
     Case("no_client_could_use_it", unresponsive_postgres, "postgres_frozen"),
+    Case("it_refused_new_clients", refusing_postgres, "clients_refused"),
     Case("its_standbys_did_not_hear_it", standbys_unresponsive, "leader_not_heard"),
     Case("the_guard_fenced", fenced_for_no_known_reason, "fenced_by_guard"),
     Case(

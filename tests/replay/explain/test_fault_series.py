@@ -59,7 +59,7 @@ def find_false_statement(report, fault, seen):
         return "cause"
     if outage.certainty != "at_most" and outage.seconds > seen + TOLERANCE:
         return f"longer than {seen:.1f} s"
-    longest = outage.seconds + (outage.commit_wait or 0)
+    longest = outage.seconds
     if outage.certainty == "at_least" or outage.excludes_shutdown:
         longest = inf
     return f"shorter than {seen:.1f} s" if longest < seen - TOLERANCE else None
@@ -211,4 +211,5 @@ def test_commits_that_wait_for_lost_standbys_after_a_restart_are_reported(
     found = Investigation({name: tmp_path / name for name in NAMES})
     incident = next(one for one in found.incidents if one.outage)
     outage = found.build_report(incident, with_records=False).outage
-    assert outage.commit_wait == (wait and pytest.approx(wait, rel=0.2))
+    assert (outage.standby_wait or 0) == pytest.approx(wait or 0, abs=1.5)
+    assert outage.seconds > (outage.standby_wait or 0)

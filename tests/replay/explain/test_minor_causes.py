@@ -2,7 +2,6 @@
 
 import pytest
 
-from regnal.messages.application_name import PLACEHOLDER
 from regnal.replay.evidence.member_history import WalSample
 from regnal.replay.explain.classify import analyze_incident
 from regnal.replay.explain.investigation import LATEST, Investigation
@@ -21,25 +20,6 @@ def test_the_standby_that_was_lost_is_named_and_not_its_leader() -> None:
         evidence, incident, analyze_incident(evidence, incident)
     )
     assert sentence.startswith("PostgreSQL on pg2, a standby, ")
-
-
-@pytest.mark.parametrize("observed", [78.05, 78.15])
-@pytest.mark.parametrize(("released", "is_told"), [(78.3, False), (82.1, True)])
-def test_commits_held_after_a_promotion_are_in_the_summary(
-    released: float, is_told: bool, observed: float
-) -> None:
-    scenario = Scenario("pg1", "pg2", "pg3").vanish("pg1", 48.0).streams_end(50.0)
-    scenario.leads("pg2", 78.0, key_gone=77.9).waits_for(
-        "pg2", PLACEHOLDER, at=observed
-    )
-    scenario.waits_for("pg2", "pg3", at=released - 0.1)  # a poll sees it first
-    scenario.waits_for("pg2", "pg3", at=released)
-    evidence, (incident,) = scenario.evidence(), scenario.incidents()
-    sentence = summarize_incident(
-        evidence, incident, analyze_incident(evidence, incident)
-    )
-    assert ("commits then waited" in sentence) == is_told
-    assert ("up to 4.00 s" in sentence) == is_told
 
 
 def test_standby_that_was_down_during_the_outage_is_in_the_summary() -> None:
@@ -136,15 +116,28 @@ def test_second_primary_is_explained() -> None:
     assert "for at least 30.0 s" in summarize_incident(evidence, incident, analysis)
 
 
-@pytest.mark.parametrize("is_opened", [False, True])
-def test_promotion_by_another_program_is_one_second_primary(is_opened):
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_second_primary_has_its_own_duration_and_no_invented_pause(is_paused):
+    scenario = Scenario("pg1", "pg2").lane("pg2", "postgres", 49.0, "unknown")
+    scenario.lane("pg2", "paused", 40.0, "paused" if is_paused else "automatic")
+    scenario.lane("pg2", "postgres", 50.0, "primary")
+    scenario.lane("pg2", "postgres", 52.0, "stopping")
+    scenario.mark("pg2", 56.0, "incident_opened", what="second_primary", member="pg2")
+    (second,) = (one for one in scenario.incidents() if one.kind == "second_primary")
+    text = second.minor_incidents[0].text
+    assert "for at least 2.0 s" in text
+    assert ("paused" in text) == is_paused
+
+
+@pytest.mark.parametrize("opened_at", [None, 50.0, 54.0])
+def test_promotion_by_another_program_is_one_second_primary(opened_at):
     scenario = Scenario("pg1", "pg2").lane("pg2", "phase", 10.0, "standby")
     for variable in ("postgres", "phase"):
         scenario.lane("pg2", variable, 50.0, "primary")
         scenario.lane("pg2", variable, 50.5, "standby")
-    if is_opened:
+    if opened_at:
         scenario.mark(
-            "pg2", 50.0, "incident_opened", what="second_primary", member="pg2"
+            "pg2", opened_at, "incident_opened", what="second_primary", member="pg2"
         )
     evidence, (incident,) = scenario.evidence(), scenario.incidents()
     summary = summarize_incident(

@@ -372,9 +372,9 @@ def test_history_without_causes_queries_no_member(
     assert members["n1"].requests == []
 
 
-def test_wait_for_the_first_synchronous_standby_is_shown_with_the_outage(ctl, members):
+def test_commit_wait_of_an_older_diagnosis_is_added_to_its_outage(ctl, members):
     serve_incidents_on_all(members, incident_record(**DIAGNOSIS, commit_wait=1.15))
-    assert "0.51 s + up to 1.15 s commit wait" in ctl("incidents").stdout
+    assert "at most 1.66 s" in ctl("incidents").stdout
 
 
 @pytest.mark.parametrize(
