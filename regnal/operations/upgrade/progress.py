@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable
 
 from regnal.actors.shared.upgrade import parse_upgrade
+from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.upgrade import UpgradeCheck, UpgradeRecord
@@ -172,6 +173,9 @@ class UpgradeProgress:
                 settled_at = now + SETTLE_TIMEOUT
             elif now < settled_at and problem in _COMMIT_PROBLEMS:
                 return reported
+            elif now < settled_at and _names_no_standby(leader):
+                # The leader reports blocked commits only once they have lasted.
+                return "no standby is synchronous yet"
             elif problem == "COMMITS_WAIT":
                 raise CommandError(_describe_blocked_commits(record))
             return blocker
@@ -275,6 +279,10 @@ class UpgradeProgress:
             )
         self._record = record
         return find_blocker(view, record)
+
+
+def _names_no_standby(leader: MemberView | None) -> bool:
+    return leader is not None and leader.synchronous_standby_names == PLACEHOLDER
 
 
 def _describe_blocked_commits(record: UpgradeRecord) -> str:

@@ -8,6 +8,7 @@ import pytest
 
 from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.ctl.session import CtlSession
+from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.reasons import because
 from regnal.messages.upgrade import UpgradeCheck
 from regnal.operations.errors import CommandError
@@ -50,6 +51,23 @@ def test_end_of_the_leaders_problem_is_reported_after_the_standbys_follow(
     assert (
         "pg1: it no longer reports that problem with commits" in capsys.readouterr().out
     )
+
+
+def test_wait_outlasts_the_delay_with_which_blocked_commits_are_reported(
+    capsys,
+) -> None:
+    config = json.dumps({"upgrade": UPGRADED.model_dump(mode="json")})
+    cluster = Mock()
+    cluster.read.side_effect = [
+        view(member("pg1", timeline=2, **fields), config=config)
+        for fields in (
+            {"synchronous_standby_names": PLACEHOLDER},
+            {"trouble": str(because("COMMITS_WAIT"))},
+            {},
+        )
+    ]
+    progress.UpgradeProgress(cluster, UPGRADED).until_standbys_follow()
+    assert "commits are blocked" in capsys.readouterr().out
 
 
 def test_leader_that_stops_for_the_upgrade_is_not_listed_as_faulty(tmp_path) -> None:
