@@ -35,6 +35,7 @@ from regnal.journal.options import JournalOptions
 from regnal.journal.paths import RecordNumber, segment_path
 from regnal.journal.recovery import note_body, recover, seal_body
 from regnal.journal.segment_file import SegmentFile
+from regnal.journal.stop_marker import is_marked_stopped
 from regnal.messages.base import Bytes, Instant, MemberName, Seconds
 from regnal.messages.envelope import PartName
 from regnal.messages.frozen import frozen
@@ -107,6 +108,13 @@ class JournalAppender:
 
         self._segment_started_at: Instant = 0.0
         self._file_checked_at: Instant = 0.0
+        self._follows_gap = is_marked_stopped(directory)
+        """True until the first segment starts, if an earlier daemon left records unwritten."""
+
+    @property
+    def has_unwritten(self) -> bool:
+        """Return True if there is no segment, or if entries other than routine ones wait."""
+        return self.file is None or bool(self._pending)
 
     def open(self) -> tuple[Path, ...]:
         """Recover the existing journal after a crash and start a new segment.
@@ -321,7 +329,7 @@ class JournalAppender:
             with contextlib.suppress(OSError):
                 file.path.unlink()
             raise
-        self._segment_started_at = at
+        self._segment_started_at, self._follows_gap = at, False
         self._is_coalesce_file_stale = True
 
     def _undelivered_bodies(self) -> Iterator[Body]:
@@ -346,6 +354,7 @@ class JournalAppender:
             wall=format_wall_time(self._stamper.clocks.wall()),
             versions=dict(self._identity.versions),
             why=reason,
+            **({"follows_gap": True} if self._follows_gap else {}),
             previous=self.head.hash,
         )
 

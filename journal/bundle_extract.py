@@ -36,6 +36,7 @@ from regnal.journal.bundle_manifest import (
 from regnal.journal.progress import Progress, ignore_progress
 from regnal.journal.restores import RESTORES_FILE
 from regnal.journal.segment_input import describe_read_error, open_regular_file
+from regnal.journal.stop_marker import mark_stopped
 from regnal.messages.base import Bytes
 
 MAXIMUM_SIZE: Bytes = 16 * 1024**3
@@ -251,6 +252,9 @@ class _Extraction:
         result = self._result
         if result.manifest is not None:
             self._compare(result.manifest)
+            for journal in result.manifest.journals:
+                if journal.is_stopped and journal.folder in result.folders:
+                    mark_stopped(self._target / journal.folder)
             self._write_restore_steps(result.manifest)
         elif not result.folders:
             first_defect = "".join(f"; {defect.text}" for defect in result.defects[:1])

@@ -81,6 +81,9 @@ class BundledJournal(_ManifestModel):
     is_masked_copy: bool = False
     """The export masked secrets, so the hashes differ from those that other members saw."""
 
+    is_stopped: bool = False
+    """The member could not write the journal's latest records."""
+
     damages: tuple[str, ...] = ()
     starts: tuple[BundledStart, ...] = ()
     configuration: BundledConfiguration | None = None

@@ -47,6 +47,7 @@ from regnal.journal.progress import Progress, ignore_progress
 from regnal.journal.reader import ALL_RECORDS, JournalWindow
 from regnal.journal.restores import read_steps
 from regnal.journal.segment_input import open_regular_file, select_segments
+from regnal.journal.stop_marker import is_marked_stopped
 from regnal.journal.verification import VerificationResult, verify
 from regnal.messages.base import Bytes
 from regnal.messages.frozen import frozen
@@ -72,6 +73,8 @@ class BundleInput:
     """The configuration in effect, used if the journal no longer contains it."""
 
     is_masked_copy: bool = False
+    is_stopped: bool = False
+    """True if the journal's writer reports a stop, which it may have been unable to mark."""
 
 
 class BundleMetadata(NamedTuple):
@@ -193,6 +196,7 @@ class Bundle:
             system_identifier=summary.system_identifier,
             origin=content.origin,
             is_masked_copy=content.is_masked_copy,
+            is_stopped=content.is_stopped or is_marked_stopped(content.directory),
             starts=tuple(map(to_bundled_start, summary.starts)),
             configuration=to_bundled_configuration(configuration),
             restore_steps=_read_restore_steps(content.directory),

@@ -26,14 +26,17 @@ class ServedJournal:
         wait_for_record_after: Callable[[RecordNumber, Seconds], bool],
         wall: Callable[[], Microseconds],
         made_by: str,
+        *,
+        is_stopped: Callable[[], bool] = lambda: False,
     ) -> None:
-        """Create the source. `wait_for_record_after` is the journal writer's method,
-        and `made_by` is the program name and version.
+        """Create the source. `wait_for_record_after` and `is_stopped` are the journal
+        writer's methods, and `made_by` is the program name and version.
         """
         self._directory = directory
         self._wait_for_record_after = wait_for_record_after
         self._wall = wall
         self._made_by = made_by
+        self._is_stopped = is_stopped
 
     def lines(
         self, since: str | None, until: str | None, *, follow: bool
@@ -58,7 +61,7 @@ class ServedJournal:
             made_by=self._made_by,
             window=self._window(since, until),
         )
-        content = [bundles.BundleInput(self._directory)]
+        content = [bundles.BundleInput(self._directory, is_stopped=self._is_stopped())]
         chunks: Iterator[bytes] = bundles.Bundle(
             content, metadata, verify_chains=False
         ).chunks()

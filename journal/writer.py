@@ -50,6 +50,7 @@ from regnal.journal.paths import JournalUnusable, RecordNumber, acquire_writer_l
 from regnal.journal.pins import Pins
 from regnal.journal.recovery import note_body
 from regnal.journal.retention import ExpiredRange, RetentionWorker
+from regnal.journal.stop_marker import is_marked_stopped, mark_stopped
 from regnal.messages.base import Bytes, Command, Message, Seconds
 from regnal.messages.envelope import Envelope, HybridTime, PartName
 
@@ -103,6 +104,7 @@ class JournalWriter:
         first, such as wrong permissions. If `is_required` is False, such a problem is
         treated like a failed disk, unless another process is writing the journal.
         """
+        self._directory = directory
         self._is_required = is_required
         self._options = options or JournalOptions()
         self._clocks = clocks or HostClocks()
@@ -146,6 +148,8 @@ class JournalWriter:
         self._submitted_bytes: Bytes = 0
         self._operation = DiskOperation()
         self._disk_error: str | None = None
+        self._is_marked = is_marked_stopped(directory)
+        self._notify: Callable[[], None] = lambda: None
         self._written = threading.Condition()
         self._thread = threading.Thread(
             target=self._run, name="journal-writer", daemon=True
@@ -168,6 +172,19 @@ class JournalWriter:
     def disk_error(self) -> str | None:
         """The current disk error, or None if records are being written."""
         return self._disk_error
+
+    @property
+    def failure(self) -> str | None:
+        """The reason why the journal cannot be written, or None if it can."""
+        return "the disk does not respond" if self._is_stuck else self._disk_error
+
+    def is_stopped(self) -> bool:
+        """Return True if the files lack the latest records because of `failure`."""
+        return self._is_marked or self._is_stuck
+
+    def on_failure_change(self, notify: Callable[[], None]) -> None:
+        """Call `notify`, which must not block, when a `failure` begins or ends."""
+        self._notify = notify
 
     def message(
         self, envelope: Envelope[Message], *, more_follows: bool = False
@@ -322,6 +339,7 @@ class JournalWriter:
             if is_stuck == self._is_stuck:
                 return
             self._is_stuck = is_stuck
+        self._notify()
         if is_stuck:
             logger.warning(
                 "The journal's disk has not responded for %.0f s; continuing without "
@@ -382,8 +400,10 @@ class JournalWriter:
                 Exception
             ):  # This thread must survive, or nothing would be written again.
                 logger.exception("The journal writer failed; continuing.")
-        with contextlib.suppress(OSError):
+        try:
             self._appender.close()
+        except OSError:
+            self._mark(is_stopped=True)
 
     def _next_items(self) -> tuple[list[_QueueItem], bool]:
         """Return all queued items, or none after a timeout, and whether to stop."""
@@ -435,20 +455,29 @@ class JournalWriter:
             # Only the constructor calls this before the thread runs.
             if self._is_required and not self._thread.is_alive():
                 _raise_if_misconfigured(error)
-            if self._disk_error is None:
+            is_new, self._disk_error = self._disk_error is None, str(error)
+            self._mark(is_stopped=self._appender.has_unwritten)
+            if is_new:
                 logger.error(
                     "The journal cannot be written; continuing without it. Free disk "
                     "space, repair the disk or correct the permissions.",
                     extra={"error": str(error)},
                 )
-            self._disk_error = str(error)
+                self._notify()
             return
+        self._mark(is_stopped=False)
         with self._lock:
             self._buffered -= self._submitted_bytes
         self._submitted_bytes = 0
         if self._disk_error is not None:
             logger.info("Writing to the journal has resumed.")
             self._disk_error = None
+            self._notify()
+
+    def _mark(self, *, is_stopped: bool) -> None:
+        if is_stopped != self._is_marked:
+            mark_stopped(self._directory, is_stopped=is_stopped)
+            self._is_marked = is_stopped
 
     def _try_to_record_gap(self) -> None:
         """Record a gap as soon as the disk recovers, even if no new record arrives."""

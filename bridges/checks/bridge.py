@@ -7,10 +7,10 @@ never contacts the DCS or another member.
 import logging
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from regnal.bridges.checks.certificates import CertificateUse, check_certificates
-from regnal.bridges.checks.disks import check_disk_space
+from regnal.bridges.checks.disks import check_disk_space, check_journal
 from regnal.bridges.checks.server import ServerChecks
 from regnal.bridges.checks.unarchived_wal import check_unarchived_wal
 from regnal.bridges.interface import Emitter
@@ -18,7 +18,7 @@ from regnal.bridges.postgres.pgdata.data_directory import linked_directories
 from regnal.bridges.postgres.server.connections import SessionFailed, StatementFailed
 from regnal.bridges.postgres.server.periodic_check import PeriodicCheck
 from regnal.bridges.postgres.server.shared_state import LocalServer
-from regnal.messages.base import Command, Seconds
+from regnal.messages.base import Command, Instant, Seconds
 from regnal.messages.cluster import MemberRisk
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.postgres import PostgresStatus
@@ -34,6 +34,12 @@ RETRY_INTERVAL: Seconds = 60.0
 WRAPAROUND_INTERVAL: Seconds = 10.0
 """Time between the queries of the transaction ID age while a wraparound is imminent."""
 
+UNCHECKED = MemberRisk(
+    code="CHECKS_FAIL",
+    text="its checks have failed for a minute, so its risks are unknown",
+    remedy="see its log, and check that the daemon can log in and read the data directory",
+)
+
 logger = logging.getLogger(__name__)
 
 
@@ -46,13 +52,19 @@ class ChecksBridge(PeriodicCheck):
         server: LocalServer,
         certificates: Sequence[CertificateUse],
         emitter: Emitter,
+        journal_failure: Callable[[], str | None],
     ) -> None:
         super().__init__("checks", logger, "Could not run the checks of this member.")
         self._server = server
         self._certificates = certificates
         self._emitter = emitter
+        self._journal_failure = journal_failure
         self._server_checks = ServerChecks(server, self._cancel)
         self._host_risks: tuple[MemberRisk, ...] = ()
+        self._failing_since: Instant | None = None
+        """The start of the first of the consecutive rounds that failed, if the last one did."""
+
+        self._is_unchecked = False
         self._reported = RisksChecked()
         self._lock = threading.Lock()
         self._due_at = 0.0
@@ -72,6 +84,10 @@ class ChecksBridge(PeriodicCheck):
         before, self._running = self._running, running if status.is_accepting else None
         if before != self._running:
             self._request_round()
+
+    def note_journal_change(self) -> None:
+        """Report that the journal has failed or recovered, without waiting for a round."""
+        self._has_work.set()
 
     def _request_round(self) -> None:
         self._schedule(0.0)
@@ -95,12 +111,35 @@ class ChecksBridge(PeriodicCheck):
             is_due = time.monotonic() >= self._due_at
             if is_due:
                 self._due_at = time.monotonic() + INTERVAL
-        self._check_server(is_due=is_due)
-        if is_due:
-            self._check_host()
+        started_at, is_complete = time.monotonic(), False
+        try:
+            has_answered = self._check_server(is_due=is_due)
+            if is_due:
+                self._check_host()
+            is_complete = has_answered
+        finally:
+            if is_due or not is_complete:
+                self._note_round(started_at, is_complete=is_complete)
+            self._report()
+
+    def _note_round(self, started_at: Instant, *, is_complete: bool) -> None:
+        """Tolerate failures for `RETRY_INTERVAL`, because a busy server causes single ones."""
+        if is_complete:
+            self._failing_since, self._is_unchecked = None, False
+            return
+        self._failing_since = self._failing_since or started_at
+        self._is_unchecked = started_at >= self._failing_since + RETRY_INTERVAL
+        if self._is_unchecked:
+            # Other risks remain as warnings, but this one claims that writes fail now.
+            self._server_checks.forget_transaction_ids()
+        self._schedule(RETRY_INTERVAL)
+
+    def _report(self) -> None:
         found = self._server_checks
+        unchecked = (UNCHECKED,) if self._is_unchecked else ()
+        journal = check_journal(self._journal_failure())
         checked = RisksChecked(
-            risks=(*found.risks, *self._host_risks),
+            risks=(*found.risks, *self._host_risks, *journal, *unchecked),
             other_collations=found.other_collations,
             wraparound=found.transaction_ids.wraparound,
         )
@@ -108,21 +147,25 @@ class ChecksBridge(PeriodicCheck):
             self._reported = checked
             self._emitter.emit(checked)
 
-    def _check_server(self, *, is_due: bool) -> None:
+    def _check_server(self, *, is_due: bool) -> bool:
+        """Return False if a running server could not be checked."""
         running, checks = self._running, self._server_checks
         is_primary = running is not None and running[1] is False
         if not is_primary:
             checks.forget_transaction_ids()
         if running is None or self._server.is_being_created:
-            return
+            return True
         try:
             if is_primary and (is_due or checks.transaction_ids.is_imminent):
                 checks.check_transaction_ids()
             if is_due:
                 checks.check_installation()
         except (SessionFailed, StatementFailed, UnicodeDecodeError) as error:
-            logger.debug("Could not check PostgreSQL: %s", error)
-            self._schedule(RETRY_INTERVAL)
+            is_lasting = self._failing_since is not None and not self._is_unchecked
+            level = logging.WARNING if is_lasting else logging.DEBUG
+            logger.log(level, "Could not check PostgreSQL: %s", error)
+            return False
+        return True
 
     def _check_host(self) -> None:
         options = self._server.options

@@ -1,9 +1,10 @@
-"""Check that the volumes of PostgreSQL are not running out of space or inodes."""
+"""Check that the volumes of PostgreSQL have space and inodes, and that the journal is written."""
 
 import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from regnal.bridges.error_text import without_errno
 from regnal.messages.base import Bytes
 from regnal.messages.cluster import MemberRisk
 
@@ -23,6 +24,16 @@ def check_disk_space(directories: Iterable[Path]) -> Iterator[MemberRisk]:
         if device not in seen:
             seen.add(device)
             yield from judge_volume(directory, found)
+
+
+def check_journal(failure: str | None) -> Iterator[MemberRisk]:
+    """Report the journal writer's `failure`, which is None if the journal is being written."""
+    if failure is not None:
+        yield MemberRisk(
+            code="JOURNAL_NOT_WRITTEN",
+            text=f"cannot write its journal ({without_errno(failure)}), so incidents go unrecorded",
+            remedy="free space on the journal's volume, or repair it, before you restart the daemon",
+        )
 
 
 def judge_volume(directory: Path, found: os.statvfs_result) -> Iterator[MemberRisk]:

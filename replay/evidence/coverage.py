@@ -17,12 +17,9 @@ def find_unrecorded_members(
 
 def find_end_of_watch(evidence: Evidence) -> Timestamp:
     """Return the last time at which a recorded daemon could see the leader key."""
-    ends = [evidence.start]
-    for member, runs in evidence.runs.items():
-        for span in evidence.spans_of(member, "store"):
-            if span.state == "reachable" and runs:
-                ends.append(runs[-1].last if span.until is None else span.until)
-    return max(ends)
+    spans = (one for name in evidence.runs for one in evidence.spans_of(name, "store"))
+    ends = (evidence.recorded_until(one) for one in spans if one.state == "reachable")
+    return max(ends, default=evidence.start)
 
 
 def find_truncated_members(evidence: Evidence, at: Timestamp) -> set[MemberName]:

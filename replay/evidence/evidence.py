@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from heapq import merge
+from itertools import pairwise
 from math import inf
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar, cast
 
@@ -224,7 +225,9 @@ class Evidence:
         return {
             member
             for member, runs in self.runs.items()
-            if any(since < run.started <= until for run in runs[1:])
+            for before, run in pairwise(runs)
+            if since < run.started <= until
+            and run.run.incarnation != before.run.incarnation
         }
 
     def covers(self, member: MemberName, timestamp: Timestamp) -> bool:
@@ -333,20 +336,6 @@ class Evidence:
             if began <= reached:
                 reached = max(reached, ended + CATCH_UP_TIME)
         return reached > since and reached >= until
-
-    def next_promoted(self, timestamp: Timestamp) -> MemberName | None:
-        """Return the member that was promoted next after `timestamp`, according to the
-        history key.
-
-        Return None if the history has no later entry.
-        """
-        later = [
-            (at, leader)
-            for history in self.histories.values()
-            for leader, at in history.promotions.values()
-            if at >= timestamp
-        ]
-        return min(later)[1] if later else None
 
     def last_status(
         self, member: MemberName, timestamp: Timestamp

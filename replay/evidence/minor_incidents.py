@@ -149,18 +149,14 @@ def _describe_surviving_primary(
             member, ended
         ):
             continue
-        for span in evidence.spans_of(member, "postgres"):
-            covers_outage = (
-                span.since <= started and get_span_end(evidence, span) >= ended
+        changes = evidence.between(started, ended, ServiceChanged, member=member)
+        if all(one.content.state == "serving" for one in changes) and any(
+            get_span_end(evidence, span) >= ended
+            for span in evidence.overlapping(
+                member, "postgres", "primary", started, started
             )
-            if span.state == "primary" and covers_outage:
-                before = evidence.last(
-                    span.since, started, ServiceChanged, member=member
-                )
-                later = evidence.between(started, ended, ServiceChanged, member=member)
-                if any(one and one.content.obstacle for one in (before, *later)):
-                    return f", and {member} remained the primary"
-                return f", and {member} kept accepting writes"
+        ):
+            return f", and {member} kept accepting writes"
     return ""
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
+from math import inf
 
 from regnal.messages.base import MemberName
 from regnal.messages.incidents import IncidentOpened
@@ -12,7 +13,6 @@ from regnal.replay.evidence.minor_incident import (
     find_last_record,
     get_span_end,
 )
-from regnal.replay.evidence.outages import RELATED_WINDOW
 from regnal.replay.evidence.terms import LeadershipTerm
 from regnal.replay.evidence.write_intervals import find_first_state, has_adopted_primary
 
@@ -29,20 +29,21 @@ def find_second_primaries(
         "after another program had started it while the daemon was down",
     )
     for span, how in known.items():
-        yield _build(evidence, terms, span.member, span.since, span.record, how)
+        yield _build(evidence, terms, span, how)
     for opened in evidence.between(evidence.start, evidence.end, IncidentOpened):
         member, at = opened.member, opened.timestamp
         if opened.content.what != "second_primary":
             continue
-        if _has_other_leader(evidence, terms, member, at) and not any(
-            one.member == member
-            and one.since - RELATED_WINDOW
-            < at
-            < get_span_end(evidence, one) + RELATED_WINDOW
-            for one in known
-        ):
-            how = "while the cluster was paused"
-            yield _build(evidence, terms, member, at, opened.record, how)
+        # A slow daemon can open the incident after it has stopped that server.
+        spans = [*evidence.overlapping(member, "postgres", "primary", -inf, at)]
+        if spans and spans[-1] not in known:
+            span = spans[-1]
+            since = at if get_span_end(evidence, span) > at else span.since
+            is_paused = evidence.state(member, "paused", since) == "paused"
+            how = "while the cluster was paused" if is_paused else ""
+            if _has_other_leader(evidence, terms, member, since):
+                span = span._replace(since=since, record=opened.record)
+                yield _build(evidence, terms, span, how)
 
 
 def _find_outside_promotions(
@@ -95,19 +96,11 @@ def _has_other_leader(
 
 
 def _build(
-    evidence: Evidence,
-    terms: Sequence[LeadershipTerm],
-    member: MemberName,
-    at: Timestamp,
-    record: int,
-    circumstance: str,
+    evidence: Evidence, terms: Sequence[LeadershipTerm], span: StateSpan, how: str
 ) -> MinorIncident:
-    spans = evidence.spans_of(member, "postgres")
-    ends = [
-        *(span.until for span in spans if span.state == "primary"),
-        *(term.started for term in terms if term.holder == member),
-    ]
-    ended = min((end for end in ends if end and end > at), default=evidence.end)
+    member, at = span.member, span.since
+    led = (one.started for one in terms if one.holder == member and one.started > at)
+    ended = min((get_span_end(evidence, span), *led))
     seconds = min(ended, find_last_record(evidence, member, at)) - at
     length = f"at least {seconds:.1f} s" if seconds >= 0.1 else "an unknown time"
     return MinorIncident(
@@ -117,6 +110,6 @@ def _build(
         ended=ended,
         member=member,
         members=(member,),
-        name=f"second-{member}-{record}",
-        text=f"PostgreSQL on {member} ran as a primary without the leader key for {length} {circumstance}",
+        name=f"second-{member}-{span.record}",
+        text=f"PostgreSQL on {member} ran as a primary without the leader key for {length} {how}".rstrip(),
     )

@@ -9,13 +9,16 @@ from regnal.messages.dcs_changes import MemberJoined, MemberLeft
 from regnal.messages.diverged_wal import DivergedWalKept
 from regnal.messages.frozen import replace
 from regnal.messages.postgres import PostgresCloned, PostgresRewound, PostmasterExited
+from regnal.replay.evidence.confirmations import find_unconfirmed_spans
+from regnal.replay.evidence.coverage import MAX_QUIET_TIME
 from regnal.replay.evidence.decoding import BackendCrashed
-from regnal.replay.evidence.evidence import Evidence, MemberEvent, Timestamp
+from regnal.replay.evidence.evidence import Evidence, MemberEvent, StateSpan, Timestamp
 from regnal.replay.evidence.minor_incident import (
     MERGE_WINDOW,
     MinorIncident,
     build_minor_incident,
     describe_length,
+    find_last_record,
     format_names,
     get_span_end,
     group_spans,
@@ -81,10 +84,9 @@ def find_lost_replicas(
     """
     spans = [
         span
-        for member in evidence.members
-        for span in evidence.spans_of(member, "replication")
-        if span.state == "ended"
-        and (
+        for member in sorted({*evidence.members, *evidence.published})
+        for span in _find_interruptions(evidence, member)
+        if (
             get_span_end(evidence, span) - span.since >= MIN_REPORTED_INTERRUPTION
             or find_unexpected_exit(evidence, member, span.since) is not None
         )
@@ -97,6 +99,7 @@ def find_lost_replicas(
         members = tuple(sorted({span.member for span in group}))
         started = group[0].since
         ended = max(get_span_end(evidence, span) for span in group)
+        is_connected = all(span.state == "silent" for span in group)
         is_over = all(span.until is not None for span in group)
         yield MinorIncident(
             kind="replica_lost",
@@ -106,9 +109,39 @@ def find_lost_replicas(
             member=group[0].member,
             members=members,
             name=f"replica-{group[0].member}-{group[0].record}",
-            text=f"{format_names(members)} did not stream for "
+            text=f"{format_names(members)} did not {'confirm WAL' if is_connected else 'stream'} for "
             f"{describe_length(ended - started, is_over=is_over)}",
         )
+
+
+def _find_interruptions(evidence: Evidence, member: MemberName) -> list[StateSpan]:
+    """Return the periods without replication, dated by the primary's record if there is one.
+
+    A silence that only the primary saw is left to other incidents if either member failed.
+    """
+    own = [s for s in evidence.spans_of(member, "replication") if s.state == "ended"]
+    found = []
+    for span in find_unconfirmed_spans(evidence, member):
+        primary, since, end = span.member, span.since, get_span_end(evidence, span)
+        seen = end if span.until else max(since, end - MAX_QUIET_TIME)
+        roles = evidence.overlapping(primary, "postgres", "primary", since, since)
+        if find_last_record(evidence, primary, since) < seen or not any(
+            get_span_end(evidence, role) >= seen for role in roles
+        ):
+            continue
+        left = evidence.between(since, end, MemberLeft)
+        is_up = find_last_record(evidence, member, since) >= seen or not (
+            member in evidence.runs or any(one.content.member == member for one in left)
+        )
+        same = [one for one in own if since - MERGE_WINDOW <= one.since <= end]
+        own = [one for one in own if one not in same]
+        if same:
+            found.append(
+                same[0]._replace(since=min(since, same[0].since), until=span.until)
+            )
+        elif span.state == "silent" and is_up:
+            found.append(span._replace(member=member))
+    return [*own, *found]
 
 
 def find_standby_exits(

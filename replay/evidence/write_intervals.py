@@ -130,17 +130,17 @@ def _extend_to_late_wal(
 def _add_start_of_term(
     evidence: Evidence, term: LeadershipTerm, found: list[WriteInterval]
 ) -> list[WriteInterval]:
-    """Add the inferred part of a term that precedes the journal of its leader.
+    """Add the inferred part of a term that precedes its leader's journal, or lies in a gap.
 
-    The start of a journal would otherwise be taken for the end of an outage.
+    The start of the records would otherwise be taken for the end of an outage.
     """
     runs = evidence.runs.get(term.holder, ())
+    run = evidence.run_at(term.holder, term.started)
+    if run is not None and run.run.end == "missing" and run.last < term.started:
+        runs = runs[runs.index(run) + 1 :]
     if not _has_journal_of(evidence, term) or runs[0].started <= term.started:
         return found
-    known = (
-        s for s in evidence.spans_of(term.holder, "postgres") if s.state != "unknown"
-    )
-    first = next(known, None)
+    first = find_first_state(evidence, runs[0])
     if first is None:
         return [*found, *infer_write_intervals(evidence, term)]
     earlier = [

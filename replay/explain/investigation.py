@@ -6,7 +6,7 @@ around the selected incident.
 """
 
 import math
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 
@@ -26,6 +26,7 @@ from regnal.replay.evidence.write_intervals import (
 )
 from regnal.replay.explain.classify import analyze_incident, merge_site_losses
 from regnal.replay.explain.findings import CauseAnalysis
+from regnal.replay.explain.journal_gaps import warn_of_gaps
 from regnal.replay.explain.minor_report import build_minor_report
 from regnal.replay.explain.outage_report import build_outage_report
 from regnal.replay.explain.report import IncidentTold, Story, Trouble
@@ -186,8 +187,9 @@ class Investigation:
         raise NoSuchIncident(f"there is no incident {selector!r}", "all of them")
 
     def _describe_gaps(self) -> str:
-        for warning in warn_of_silent_leader(self.evidence, self.intervals):
-            return f", but {warning.text}"
+        silent = warn_of_silent_leader(self.evidence, self.intervals)
+        if warnings := [one.text for one in (*silent, *warn_of_gaps(self.evidence))]:
+            return f", but {'; '.join(warnings)}"
         missing = ", ".join(
             one for one in self.expected if one not in self.evidence.members
         )
@@ -315,7 +317,7 @@ class Investigation:
             for history in self.evidence.histories.values()
             for text in history.problems
         ]
-        found += _warn_of_outdated_journals(self.evidence)
+        found += warn_of_gaps(self.evidence)
         found += warn_of_silent_leader(self.evidence, self.intervals)
         found += warn_of_two_primaries(
             self.evidence, self.terms, self.intervals, self._all_incidents
@@ -358,7 +360,7 @@ class Investigation:
 
     def _note_later_changes(self, incident: DetectedIncident) -> tuple[Trouble, ...]:
         """Return notes on the outages and leader changes after the incident, as `latest` skips
-        planned ones.
+        planned ones, and on the loss of replication behind a commit wait.
         """
         following = [one for one in self.incidents if one.started > incident.started]
         later = [one for one in following if one.kind == "leader_changed"]
@@ -375,6 +377,15 @@ class Investigation:
             for one in following
             if one not in later and (_is_change(one) or _has_resumed(one))
         ][-1:]
+        notes += [
+            Trouble(
+                code="OTHER_INCIDENTS",
+                text=f"{one.minor_incidents[0].text}; see incident {one.name}",
+            )
+            for one in self.incidents
+            if (incident.kind, one.kind) == ("commits_waited", "replica_lost")
+            and one.started <= incident.ended <= one.ended
+        ]
         if not later:
             return tuple(notes)
         last = later[-1]
@@ -402,28 +413,6 @@ class Investigation:
         ]
         problems = (one.for_report_of(incident.name) for one in self.problems)
         return (*problems, *missing, *(truncated if is_truncated else ()))
-
-
-def _warn_of_outdated_journals(evidence: Evidence) -> Iterator[Trouble]:
-    """Warn of each journal that ends well before the last status that its member published."""
-    for member, runs in evidence.runs.items():
-        statuses = evidence.published.get(member, ())
-        if (
-            runs
-            and statuses
-            and statuses[-1].timestamp > runs[-1].last + OUTDATED_AFTER
-        ):
-            yield Trouble(
-                code="JOURNAL_ENDS_EARLY",
-                text=(
-                    f"the journal of {member} ends at {format_clock(runs[-1].last, with_date=True)}, "
-                    "although that member was running later; add a newer copy"
-                ),
-            )
-
-
-OUTDATED_AFTER: Seconds = 15.0
-"""Time by which journals that are copied one after the other may differ without a warning."""
 
 
 def _is_aftermath(

@@ -42,7 +42,7 @@ from regnal.replay.explain.cause_rules import SIGKILL
 from regnal.replay.explain.observed_symptoms import find_dcs_failure
 from regnal.replay.explain.outage_context import OutageContext
 
-_LAST_SIGNS: tuple[EndEvidence, ...] = ("still", "last_record", "last_sign")
+LAST_SIGNS: tuple[EndEvidence, ...] = ("still", "last_record", "last_sign")
 """The kinds of evidence after which writes may have continued."""
 
 
@@ -250,7 +250,7 @@ def may_have_begun_later(context: OutageContext) -> bool:
         return True
     if context.outage.before.end_evidence == "last_beat" and run and following:
         return run.run.boot == following.run.boot  # PostgreSQL can outlive its guard.
-    is_last_sign = context.outage.before.end_evidence in _LAST_SIGNS
+    is_last_sign = context.outage.before.end_evidence in LAST_SIGNS
     return is_last_sign and not is_dated_by_announcement(context)
 
 
@@ -366,9 +366,14 @@ def _find_known_end(context: OutageContext) -> Timestamp:
 
 
 def find_possible_recovery(context: OutageContext) -> Timestamp | None:
-    """Return from when a leader that kept its key may have accepted writes again, although the
-    journals end without showing that. Return None if nothing suggests it.
+    """Return from when a leader may have accepted writes again, although the journals end
+    without showing that. Return None if nothing suggests it.
     """
+    is_stopped = any(one.is_stopped for one in context.evidence.histories.values())
+    if context.outage.ended is None and is_stopped:
+        watched = max(context.writes_ended, find_end_of_watch(context.evidence))
+        if watched < context.end:
+            return watched
     if context.outage.ended is not None or context.has_term_ended:
         return None
     if context.run is not None:

@@ -3,7 +3,6 @@
 from dataclasses import dataclass
 
 from regnal.messages.base import MemberName, Seconds
-from regnal.messages.host import StallNoticed
 from regnal.messages.operations import DemotePostgres
 from regnal.messages.postgres import (
     PostmasterExited,
@@ -174,7 +173,6 @@ def summarize_incident(
     is_failure = not outage.is_planned and analysis.root.code not in REQUESTED_CAUSES
     if is_failure and not outage.is_overlap:
         parts += _describe_detection(context)
-        parts += _describe_stall(context, analysis)
         if context.fenced and analysis.root.code != "fenced_by_guard":
             parts.append(f"the guard of {outage.member} killed PostgreSQL")
         if skipped := context.skipped_recovery:
@@ -293,28 +291,6 @@ def _describe_detection(context: OutageContext) -> list[str]:
 IMMEDIATE: Seconds = 0.05
 
 
-def _describe_stall(context: OutageContext, analysis: CauseAnalysis) -> list[str]:
-    """Name a stall of the daemon around a failure of PostgreSQL. It can delay the restart, and
-    makes the duration a bound.
-    """
-    if (
-        not analysis.root.code.startswith(("postgres_", "backend_"))
-        or context.is_observed
-    ):
-        return []
-    member, evidence = context.member, context.evidence
-    stalls = evidence.between(
-        context.writes_ended - 1, evidence.end, StallNoticed, member=member
-    )
-    seconds = sum(
-        one.content.missing
-        for one in stalls
-        if one.timestamp - one.content.missing < context.end
-    )
-    text = f"the daemon of {member} did not run for {seconds:.1f} s at that time"
-    return [text] if seconds else []
-
-
 def _describe_restarted_standbys(context: OutageContext) -> list[str]:
     """Name the other members whose daemons started again during the outage, since they could not
     take over until then.
@@ -323,6 +299,7 @@ def _describe_restarted_standbys(context: OutageContext) -> list[str]:
     if (
         not names
         or context.has_lost_all_hosts
+        or find_possible_recovery(context) is not None
         or (context.outage.is_planned and context.outage.successor != context.member)
     ):
         return []

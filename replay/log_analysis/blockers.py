@@ -74,7 +74,9 @@ def find_log_blockers(context: LogOutageContext) -> Iterator[CauseFinding]:
             text = f"systemd killed the daemon of {event.member} at {format_clock(event.timestamp)}, because it had not stopped in time"
             yield _build_blocker("shutdown_goes_on", text, event)
     for event in during("start_failed", "gives_up")[:1]:
-        is_failure = event.member not in explained and "standby" not in event.facts
+        is_failure = event.member not in explained and not {"standby", "late"} & {
+            *event.facts
+        }
         if event.member == context.former and is_failure:
             text = f"{event.member} could not start PostgreSQL"
             if event.kind == "gives_up":

@@ -477,17 +477,18 @@ def find_postgres_absence(context: LogOutageContext) -> Symptom | None:
     noticed = context.first_of_former(
         *("postmaster_gone", "stopped_postgres", "postgres_silent"),
         *("starts_primary", "gives_up", "start_failed"),
-    ) or context.first_after("stopped_postgres")
+    ) or context.first_after("stopped_postgres", "gives_up")
     if noticed is None or context.outage.before.end == "stopped":
         return None
-    if "standby" in noticed.facts:
+    if "standby" in noticed.facts or "late" in noticed.facts:
         return None
     if noticed.kind == "stopped_postgres" and isinstance(
         find_crash_recovery(context), symptoms.CrashRecovery
     ):
         return None  # Nothing shows that the daemon was running when PostgreSQL died.
     is_later = noticed.timestamp > context.outage.until + TOLERANCE
-    if context.was_demoted_before(noticed) or (
+    # A daemon logs why it gave up only after the demotion.
+    if (context.was_demoted_before(noticed) and noticed.kind != "gives_up") or (
         is_later and noticed.kind != "postmaster_gone"
     ):
         return None
@@ -516,15 +517,22 @@ def find_postgres_absence(context: LogOutageContext) -> Symptom | None:
 
 def find_demotion(context: LogOutageContext) -> Symptom | None:
     demoted = context.demotion
+    stated = context.first_of_former("gives_up") or context.first_after("gives_up")
+    if stated is not None and "late" in stated.facts:
+        return symptoms.Demotion(preceded_by="start_timeout", shown_by=(stated,))
     if demoted is None:
         return None
     missing: tuple[str, ...] = ("the logs of the DCS at that time",)
     gone = context.first_of_former("key_missing")
-    if (
-        context.was_leading
-        and (gone or context.first_of_former("key_lost") is None)
-        and demoted.facts.get("how") != "immediate"
-    ):
+    lines = context.of_former("key_lost", "demotes_for_lock")
+    has_failed = any(
+        "failed to update" in one.text.lower() for one in (demoted, *lines)
+    )
+    has_no_key = lines or "lock" in demoted.text
+    if not (gone or has_no_key):
+        earlier = (context.earlier_log,)
+        return symptoms.Demotion(preceded_by=None, shown_by=(demoted,), missing=earlier)
+    if context.was_leading and (gone or context.first_of_former("key_lost") is None):
         return symptoms.Demotion(
             preceded_by="renewal",
             shown_by=distinct(gone, demoted),
@@ -538,7 +546,7 @@ def find_demotion(context: LogOutageContext) -> Symptom | None:
     )
     waited = 0.0 if cycle is None else demoted.timestamp - cycle.until
     return symptoms.Demotion(
-        preceded_by="failed_renewal",
+        preceded_by="failed_renewal" if has_failed else "key_loss",
         shown_by=distinct(gone, demoted),
         missing=missing,
         detail=f"it logged the demotion {waited:.0f} s after its HA cycle began"

@@ -132,6 +132,7 @@ VARIANTS: Mapping[LogKind, Mapping[str, str]] = {
     },
     "gives_up": {
         "not running as": "it gave up the leader key because its PostgreSQL is a standby",
+        "startup": "it gives up the leader key because PostgreSQL did not start in time",
     },
     "key_missing": {
         "CompareFailed": "a key in the DCS did not have the value that its daemon expected",

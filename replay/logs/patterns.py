@@ -239,7 +239,10 @@ PATTERNS = (
     _daemon("data_empty", "released leader key voluntarily as data dir"),
     _daemon("gives_up", "removed leader key after trying and failing to start"),
     _daemon("gives_up", "stopped PostgreSQL to fail over after a crash"),
-    _daemon("gives_up", "stopped PostgreSQL because of startup timeout"),
+    _daemon("gives_up", "stopped PostgreSQL because of startup", r"(?P<late>timeout)"),
+    _daemon(
+        "gives_up", "Demoting self because ", r"startup is taking too (?P<late>long)"
+    ),
     _daemon(
         "gives_up",
         "removed leader lock because postgres is not running",

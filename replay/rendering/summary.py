@@ -13,10 +13,10 @@ from regnal.replay.rendering.outline import (
     Outline,
     ReportSection,
     Table,
+    add_heading,
     build_candidate_section,
     build_coordinator_sections,
     format_cause,
-    heading,
     lacks_a_journal,
 )
 
@@ -27,6 +27,7 @@ START_TOLERANCE = 0.001
 """Seconds by which the first phase may precede the outage through rounding."""
 
 MAX_ADVICE = 3
+MAX_NOTES = 5
 MAX_CANDIDATES = 6
 
 PHASES = {
@@ -48,13 +49,7 @@ SEE_MORE = (
 
 
 def build_summary(report: Story) -> Outline:
-    title, when = heading(report)
-    return Outline(
-        title=title,
-        when=when,
-        verdict=f"{report.verdict.sentence}.",
-        sections=tuple(_build_sections(report)),
-    )
+    return add_heading(report, _build_sections(report))
 
 
 URGENT_WARNINGS = (
@@ -200,9 +195,12 @@ def _closing_rows(report: Story) -> Iterator[Sequence[str]]:
         if verdict.alternatives:
             open_points.append(f"not ruled out: {', '.join(verdict.alternatives)}")
         yield ["to confirm", "; ".join(open_points)]
-    for episode in report.episodes:
-        if episode.is_concurrent_fault:
-            yield ["note", f"during this incident, {episode.text}"]
+    faults = [one.text for one in report.episodes if one.is_concurrent_fault]
+    yield from (
+        ["note", f"during this incident, {text}"] for text in faults[:MAX_NOTES]
+    )
+    if faults[MAX_NOTES:]:
+        yield ["note", f"--full lists {len(faults) - MAX_NOTES} more such faults"]
     notes = LOG_NOTES if report.source == "logs" else JOURNAL_NOTES
     for warning in report.troubles:
         if warning.code in notes:

@@ -8,6 +8,7 @@ import pytest
 
 from regnal.journal.durability import Durability
 from regnal.journal.segment_file import PREALLOCATED_BYTES
+from regnal.journal.stop_marker import is_marked_stopped
 from regnal.journal.verification import verify
 from regnal.messages.cluster import StoreUnreachable
 from tests.journal.builders import kinds, records, replay_state
@@ -58,6 +59,38 @@ def test_full_disk_does_not_block_and_buffered_records_are_kept(
         assert "gap" not in kinds(found)
         assert replay_state(found) == member.memory
         assert verify(directory).is_intact
+
+
+def test_stopped_journal_is_marked_and_reported_until_writing_resumes(tmp_path):
+    with small_disk(tmp_path / "disk") as disk, speaking(disk / "journal") as member:
+        writer, failures = member.writer, []
+        writer.on_failure_change(lambda: failures.append(writer.failure))
+        ballast = fill(disk)
+        for _ in range(200):
+            member.dispatch(member.emit(LONG)[1])
+        wait_for("the stop", lambda: writer.is_stopped() and failures)
+        assert is_marked_stopped(disk / "journal")
+        assert "No space left" in failures[0]
+        ballast.unlink()
+        wait_for("the recovery", lambda: failures[-1] is None and not writer.failure)
+        wait_for(
+            "the marker's removal", lambda: not is_marked_stopped(disk / "journal")
+        )
+
+
+def test_next_daemon_records_that_its_predecessor_lost_records(tmp_path):
+    with small_disk(tmp_path / "disk") as disk:
+        directory = disk / "journal"
+        with speaking(directory) as member:
+            ballast = fill(disk)
+            for _ in range(200):
+                member.dispatch(member.emit(LONG)[1])
+        ballast.unlink()
+        for _ in range(2):
+            with speaking(directory):
+                pass
+        starts = [one.fields for one in records(directory) if one.kind == "start"]
+        assert ["follows_gap" in one for one in starts] == [False, True, False]
 
 
 def test_reserved_space_allows_final_records_on_full_disk(tmp_path: Path) -> None:

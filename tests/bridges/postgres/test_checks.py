@@ -187,6 +187,25 @@ def test_reload_starts_a_round_whose_result_is_reported(primary):
         bridge.stop()
 
 
+@pytest.mark.slow
+def test_journal_failure_is_a_risk_while_it_lasts(primary):
+    failures = ["[Errno 28] No space left on device"]
+    server, emitter = primary.bridge.server, primary.emitter
+    bridge = ChecksBridge(server, (), emitter, lambda: failures[-1])
+
+    def is_reported(one):
+        return any(risk.code == "JOURNAL_NOT_WRITTEN" for risk in one.message.risks)
+
+    bridge.start()
+    try:
+        emitter.wait_for(RisksChecked, is_reported, "the risk")
+        failures.append(None)
+        bridge.note_journal_change()
+        emitter.wait_for(RisksChecked, lambda one: not is_reported(one), "its end")
+    finally:
+        bridge.stop()
+
+
 @pytest.mark.parametrize(
     ("settings", "codes"),
     [

@@ -19,7 +19,7 @@ def test_the_standby_that_was_lost_is_named_and_not_its_leader() -> None:
     sentence = summarize_incident(
         evidence, incident, analyze_incident(evidence, incident)
     )
-    assert sentence.startswith("PostgreSQL on pg2, a standby, ")
+    assert sentence.endswith("was interrupted; pg2 did not stream for 10.0 s")
 
 
 def test_standby_that_was_down_during_the_outage_is_in_the_summary() -> None:

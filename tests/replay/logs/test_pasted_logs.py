@@ -219,12 +219,37 @@ EXCERPTS = {
         """1 Lock owner: fir; I am ash
         1.1 demoting self because i do not have the lock and i was a leader""",
         "lease_not_renewed probable",
-        "fir held the leader key",
+        "no longer had the leader key; fir held the leader key",
     ),
     "aftermath of a demotion": (
         "1 Lock owner: ash; I am ash\n1.1 updated leader lock during starting after demotion",
-        "lease_not_renewed probable",
-        "ash demoted itself",
+        "unknown unknown",
+        "do not show why ash stopped",
+    ),
+    "demotion without a reason": (
+        f"0-20 {LEADS}\n25 Demoting self (immediate)\n26 Leader key released",
+        "unknown unknown",
+        "do not show why ash stopped",
+    ),
+    "start times out": (
+        """1 Lock owner: ash; I am ash
+        1.1 Demoting self because primary startup is taking too long
+        1.2 Demoting self (immediate)
+        2 Leader key released""",
+        "start_goes_on shown",
+        "did not start within primary_start_timeout",
+    ),
+    "reason follows the demotion": (
+        "1 Demoting self (immediate)\n4 stopped PostgreSQL because of startup timeout",
+        "start_goes_on shown",
+        "did not start within primary_start_timeout",
+    ),
+    "failover after a crash": (
+        f"""0-20 {LEADS}
+        25 Demoting self (immediate)
+        26 stopped PostgreSQL to fail over after a crash""",
+        "postgres_crashed probable",
+        "gave up the leader key",
     ),
     "Patroni 2.1.0": (
         f"0-20 no action. I am a secondary (fir) and following a leader (ash)\n31 {PROMOTES}",
