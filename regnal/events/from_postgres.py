@@ -3,7 +3,7 @@ for each message.
 """
 
 from regnal.events.base import Event
-from regnal.events.cloudevents import EventDraft
+from regnal.events.cloudevents import EventDraft, Reporter
 from regnal.events.postgres import (
     PostgresDiverged,
     PostgresOperationFailed,
@@ -44,26 +44,43 @@ POSTGRES_MESSAGES: tuple[type[Message], ...] = (
 
 
 def postgres_events(
-    memory: TranslatorState, message: Message
+    memory: TranslatorState, message: Message, reporter: Reporter
 ) -> tuple[TranslatorState, list[EventDraft]]:
+    is_leader = memory.is_leader(reporter.member)
     match message:
-        case postgres.SynchronousStandbysSet(value=value):
-            return _standby_events(memory, value)
-        case StandbyNamesFound(value=value):
-            return _standby_events(memory, value)
+        case postgres.SynchronousStandbysSet() | StandbyNamesFound():
+            return _standby_events(memory, message.value, is_leader=is_leader)
+        case postgres.SlotChanged() | postgres.SlotRefused() if not is_leader:
+            return memory, []
         case postgres.SlotRefused():
             return _slot_failure_events(memory, message)
     event = _server_event(message) or _fencing_event(message)
     return memory, [] if event is None else [EventDraft(event)]
 
 
+def standby_names_events(
+    memory: TranslatorState, reporter: Reporter
+) -> tuple[TranslatorState, list[EventDraft]]:
+    """Report the names that a new leader had set before it saw its leader key."""
+    if not (memory.has_unreported_names and memory.is_leader(reporter.member)):
+        return memory, []
+    memory, names = (
+        memory.model_copy(update={"has_unreported_names": False}),
+        memory.synchronous,
+    )
+    return memory, [
+        EventDraft(SynchronousStandbysChanged(names=names))
+    ] if names else []
+
+
 def _standby_events(
-    memory: TranslatorState, value: str
+    memory: TranslatorState, value: str, *, is_leader: bool
 ) -> tuple[TranslatorState, list[EventDraft]]:
     if value == memory.synchronous or (not value and memory.synchronous is None):
         return memory.model_copy(update={"synchronous": value}), []
     event = SynchronousStandbysChanged(names=value, previous=memory.synchronous)
-    return memory.model_copy(update={"synchronous": value}), [EventDraft(event)]
+    update = {"synchronous": value, "has_unreported_names": not is_leader}
+    return memory.model_copy(update=update), [EventDraft(event)] if is_leader else []
 
 
 def _slot_failure_events(

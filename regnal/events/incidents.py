@@ -93,9 +93,7 @@ class IncidentExplained(Event):
 
     sentence: str
     outage_seconds: Seconds | None = None
-    """Time for which no primary accepted writes, or null if they were not interrupted.
-    It excludes the `held_seconds` of `commits.released`.
-    """
+    """Time without an acknowledged commit, or null if writes were not interrupted."""
 
     author: str | None = None
     """The user who requested the change, or null if it was not requested."""

@@ -10,7 +10,12 @@ loses the DCS restarts PostgreSQL as a standby. The DCS must also show that it s
 
 A stream also ends when the standby itself is stopped, and a new clone may need several
 attempts to connect. Neither is a symptom of the leader, and nor is its stop for an upgrade.
+
+A suspicion is not reported while a restart or stop that the leader has published explains it.
+Nor is the guard's final packet alone, because it precedes such a step.
 """
+
+import math
 
 from regnal.actors.shared.stale_status import ACTIVE_LEADER_ROLES
 from regnal.actors.shared.upgrade import parse_upgrade, stops_the_leader
@@ -76,13 +81,13 @@ def suspicion_events(
             return memory.model_copy(update={"stream": "awaited"}), []
         case ReplicationEnded() if memory.stream == "established":
             source = _upstream(memory, reporter.member)
-            return _add(memory, envelope, source, "replication_ended", now)
+            return _add(memory, envelope, source, "replication_ended", now), []
         case LeaderEnded(leader=leader) as ended if not ended.is_outdated(
             memory.facts.cluster
         ):
-            return _add(memory, envelope, leader, "postgres_exited", now)
+            return _add(memory, envelope, leader, "postgres_exited", now), []
         case LeaderFellSilent(leader=leader, last_beat_at=last_beat_at):
-            return _add(memory, envelope, leader, "heartbeat_timeout", last_beat_at)
+            return _add(memory, envelope, leader, "heartbeat_timeout", last_beat_at), []
         case StallNoticed(missing=missing):
             return _undate_signs(memory, now - missing, now), []
         case LeaderHeardAgain(leader=leader):
@@ -97,6 +102,7 @@ def suspicion_events(
                 and cluster.leader_name == _upstream(memory, reporter.member)
             ):
                 memory = memory.model_copy(update={"has_seen_leader_work": True})
+            memory = _end_excuse(memory)
             # A stream that has not ended yet says nothing about a reported exit.
             if "replication_ended" in _symptoms(memory):
                 source = _upstream(memory, reporter.member)
@@ -104,9 +110,40 @@ def suspicion_events(
             return _conclude(memory, now)
         case PostgresObserved() if "postgres_exited" in _symptoms(memory):
             source = _upstream(memory, reporter.member)
-            return _add(memory, envelope, source, "replication_ended", now)
+            return _add(memory, envelope, source, "replication_ended", now), []
         case _:
             return memory, []
+
+
+def report_suspicion(
+    memory: TranslatorState, now: Instant
+) -> tuple[TranslatorState, list[EventDraft]]:
+    """Return the updated state, and `leader.suspected` if it is due. Call this after each message."""
+    term = memory.current_term
+    if term is None or term.suspicion is None or term.suspicion.is_reported:
+        return memory, []
+    symptoms = term.suspicion.symptoms
+    is_excused = term.excused_until is not None and now <= term.excused_until
+    if is_excused or symptoms == ("postgres_exited",):
+        symptoms = tuple(one for one in symptoms if one not in _STREAM_SYMPTOMS)
+    if not symptoms:
+        return memory, []
+    event = LeaderSuspected(
+        leader=term.leader, revision=term.revision, symptom=symptoms[0]
+    )
+    reported = term.suspicion.model_copy(update={"is_reported": True})
+    draft = EventDraft(event, None, term_trace(term.revision))
+    return _with(memory, term, reported), [draft]
+
+
+def _end_excuse(memory: TranslatorState) -> TranslatorState:
+    """Record that the stream is back after the leader's restart."""
+    term = memory.current_term
+    if term is None or term.excused_until in (None, math.inf):
+        return memory
+    return _with(
+        memory, term.model_copy(update={"excused_until": None}), term.suspicion
+    )
 
 
 def _undate_signs(
@@ -140,7 +177,7 @@ def hang_events(
     leader = cluster.leader_member if term.leader != reporter.member else None
     if leader is not None and leader.is_hanging:
         since = now - report_delay(configured_seconds(cluster.config, "frozen_after"))
-        return _add(memory, envelope, term.leader, _HANG_SYMPTOM, since)
+        return _add(memory, envelope, term.leader, _HANG_SYMPTOM, since), []
     if _HANG_SYMPTOM in _symptoms(memory) and _is_leading(leader):
         return _conclude(_remove(memory, term.leader, (_HANG_SYMPTOM,)), now)
     return memory, []
@@ -261,20 +298,20 @@ def _add(
     member: MemberName | None,
     symptom: str,
     since: Instant | None,
-) -> tuple[TranslatorState, list[EventDraft]]:
+) -> TranslatorState:
     """Record a symptom. `since` is None if its start is unknown."""
     is_dated = since is not None and _could_start_outage(memory, since)
     since = envelope.at if since is None else since
     term, cluster = memory.current_term, memory.facts.cluster
     if term is None or cluster is None or term.leader != member:
-        return memory, []
+        return memory
     known = term.suspicion
     if known is not None and (known.symptoms or since <= (known.resumed_at or since)):
         if symptom == _HANG_SYMPTOM != known.first_symptom:
             # The hang can be older than the first symptom.
             known = known.model_copy(update={"is_outlived": True})
         symptoms = tuple(dict.fromkeys((*known.symptoms, symptom)))
-        return _with(memory, term, known.model_copy(update={"symptoms": symptoms})), []
+        return _with(memory, term, known.model_copy(update={"symptoms": symptoms}))
     request = cluster.failover
     if (
         request is not None
@@ -286,12 +323,12 @@ def _add(
         if term.stopping_at is None and is_dated and symptom != "postgres_exited":
             sign = "failed_at" if symptom in _HEARTBEAT_SYMPTOMS else "stopping_at"
             term = term.model_copy(update={sign: since})
-        return _with(memory, term, None), []
+        return _with(memory, term, None)
     is_upgrading = stops_the_leader(parse_upgrade(cluster.config))
     if is_upgrading and symptom in _STREAM_SYMPTOMS:
         if memory.stream == "established":
             memory = memory.model_copy(update={"stream": "awaited"})
-        return memory, []
+        return memory
     suspicion = Suspicion(
         since=since,
         first_symptom=symptom,
@@ -299,10 +336,9 @@ def _add(
         # After an unconfirmed recovery, either symptom can be the start of the outage.
         # During an upgrade, the outage can be older than any symptom.
         is_outlived=known is not None or is_upgrading or not is_dated,
+        is_reported=False,
     )
-    event = LeaderSuspected(leader=term.leader, revision=term.revision, symptom=symptom)
-    draft = EventDraft(event, None, term_trace(term.revision))
-    return _with(memory, term, suspicion), [draft]
+    return _with(memory, term, suspicion)
 
 
 def _remove(
@@ -339,7 +375,8 @@ def _conclude(
         suspected_seconds=now - term.suspicion.since,
     )
     draft = EventDraft(event, None, term_trace(term.revision))
-    return _with(memory, term.model_copy(update={"failed_at": None}), None), [draft]
+    memory = _with(memory, term.model_copy(update={"failed_at": None}), None)
+    return memory, [draft] if term.suspicion.is_reported else []
 
 
 def _with(

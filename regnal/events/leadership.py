@@ -32,6 +32,7 @@ class LeaderElected(Event):
 class LeaderSuspected(Event):
     """This standby has lost contact with the leader, whose key still exists, or has seen it
     report a hang. The leader might have failed, or only this standby might be disconnected.
+    A planned restart is not reported.
     """
 
     name: ClassVar[EventName] = "leader.suspected"
@@ -155,7 +156,7 @@ class FailoverCompleted(_LeadershipMoved):
 
 
 class CommitsReleased(Event):
-    """The new leader no longer holds commits for its first synchronous standby. This
+    """The new leader's commits no longer wait for its first synchronous standby. This
     follows a completed failover or switchover that had `commits_held`.
     """
 
@@ -167,8 +168,8 @@ class CommitsReleased(Event):
     """Time from the promotion until the release."""
 
     outage_seconds: Seconds | None = None
-    """The `outage_seconds` of `failover.completed` or `switchover.completed`, extended
-    until the release. Null if it was null there.
+    """Time without an acknowledged commit: the `outage_seconds` of `failover.completed` or
+    `switchover.completed`, extended until the release. Null if it was null there.
     """
 
     def subject_member(self) -> MemberName:

@@ -5,13 +5,14 @@ follows the one that ended and that its PostgreSQL accepts writes. These two fac
 arrive in either order.
 """
 
-from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from regnal.actors.incidents.ids import is_term_incident
+from regnal.actors.shared.stale_status import ACTIVE_LEADER_ROLES
 from regnal.events import incidents
 from regnal.events.base import Event
 from regnal.events.cloudevents import EventDraft, Reporter
+from regnal.events.held_commits import holds_commits
 from regnal.events.leadership import (
     FailoverAverted,
     FailoverCompleted,
@@ -28,8 +29,8 @@ from regnal.events.translator_state import (
     UnendedFailover,
     unreceived_wal,
 )
-from regnal.messages.application_name import PLACEHOLDER
-from regnal.messages.base import Message, Seconds, WallTime
+from regnal.events.wall_time import subtract_seconds
+from regnal.messages.base import MemberName, Message
 from regnal.messages.envelope import Envelope
 from regnal.messages.incidents import IncidentOpened, IncidentSettled, SuccessorNoted
 from regnal.messages.postgres import PostgresPromoted as Promoted
@@ -41,7 +42,10 @@ class PromotionResult(NamedTuple):
 
 
 def record_opened_incident(
-    memory: TranslatorState, opened: IncidentOpened, event: incidents.IncidentOpened
+    memory: TranslatorState,
+    opened: IncidentOpened,
+    event: incidents.IncidentOpened,
+    reporter: Reporter,
 ) -> tuple[TranslatorState, list[EventDraft]]:
     """Record a new incident. Return the updated state and `event`, followed by
     `FailoverStarted` if a term ended unexpectedly.
@@ -67,7 +71,9 @@ def record_opened_incident(
     if suspicion is not None and opened.weight != "notice":
         signs.append(suspicion.since)
     backdated_by = max(0.0, opened.began_at - min(signs)) if signs else None
-    began = _subtract(opened.began, backdated_by) if backdated_by else opened.began
+    began = (
+        subtract_seconds(opened.began, backdated_by) if backdated_by else opened.began
+    )
     drafts = [EventDraft(event.model_copy(update={"began": began}), name, name)]
     # An incident that includes earlier ones begins before the end of the term.
     ended_at = former.ended_at if former is not None and opened.includes else None
@@ -81,33 +87,41 @@ def record_opened_incident(
         stopping_at=stopping_at,
         backdated_by=backdated_by,
     )
-    if opened.weight != "notice":
-        started = FailoverStarted(
-            incident=name,
-            former=opened.member,
-            began=began,
-            text=opened.text,
-        )
-        drafts.append(EventDraft(started, name, name))
-        if former is not None and former.timeline:
-            updated = updated.with_unended(
-                UnendedFailover(
-                    incident=name,
-                    former=opened.member,
-                    began=opened.began,
-                    timeline=former.timeline,
-                    witnesses=former.witnesses,
-                )
+    updated = updated.with_change(change)
+    if opened.weight == "notice" or _is_left_to_others(memory, opened.member, reporter):
+        return updated, drafts
+    started = FailoverStarted(
+        incident=name, former=opened.member, began=began, text=opened.text
+    )
+    if former is not None and former.timeline:
+        updated = updated.with_unended(
+            UnendedFailover(
+                incident=name,
+                former=opened.member,
+                began=opened.began,
+                timeline=former.timeline,
+                witnesses=former.witnesses,
             )
-    return updated.with_change(change), drafts
+        )
+    return updated, [*drafts, EventDraft(started, name, name)]
 
 
-def _subtract(time: WallTime, seconds: Seconds) -> WallTime:
-    try:
-        earlier = datetime.fromisoformat(time) - timedelta(seconds=seconds)
-    except ValueError, OverflowError:  # a damaged record
-        return time
-    return earlier.isoformat(timespec="microseconds")
+def _is_left_to_others(
+    memory: TranslatorState, former: MemberName, reporter: Reporter
+) -> bool:
+    """Return True if this member must not report the start of a failover.
+
+    A member that was away finds the failover complete, and cannot tell how it went. The other
+    members decide whether a change that was requested of a failing leader counts as planned.
+    """
+    view = memory.facts.cluster
+    if view is None or view.leader_name in (former, reporter.member):
+        return False
+    successor, request = view.leader_member, view.failover
+    if successor is not None and successor.role in ACTIVE_LEADER_ROLES:
+        return True
+    is_chosen = request is not None and request.candidate == view.leader_name
+    return former == reporter.member and successor is not None and is_chosen
 
 
 def settled_event(
@@ -164,7 +178,7 @@ def record_promotion(
         conn_url=memory.conn_url_of(reporter.member),
     )
     trace = term_trace(memory.former.revision) if memory.former is not None else None
-    hold = CommitHold(since=envelope.at) if memory.synchronous == PLACEHOLDER else None
+    hold = CommitHold(since=envelope.at) if holds_commits(memory, reporter) else None
     return PromotionResult(
         memory.model_copy(update={"promotion": promotion, "hold": hold}),
         EventDraft(event, None, trace),

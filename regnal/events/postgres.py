@@ -88,9 +88,7 @@ class PostgresOperationFailed(Event):
 
 
 class SynchronousStandbysChanged(Event):
-    """This member's `synchronous_standby_names` has changed. It also changes on a standby, which
-    sets it before a promotion and clears it after a demotion.
-    """
+    """The leader's `synchronous_standby_names` has changed."""
 
     name: ClassVar[EventName] = "synchronous_standbys.changed"
     names: str
@@ -103,7 +101,7 @@ class SynchronousStandbysChanged(Event):
 
 
 class SlotChanged(Event):
-    """A replication slot was created, copied, altered or dropped on this member."""
+    """A replication slot was created, copied, altered or dropped on the leader."""
 
     name: ClassVar[EventName] = "slot.changed"
     slot: str
@@ -112,7 +110,7 @@ class SlotChanged(Event):
 
 
 class SlotRefused(Event):
-    """A replication slot could not be changed."""
+    """The leader could not change a replication slot."""
 
     name: ClassVar[EventName] = "slot.refused"
     slot: str

@@ -63,6 +63,12 @@ from regnal.events.safety import (
     WatchdogActivated,
     WatchdogFailed,
 )
+from regnal.events.service import (
+    ReplicationInterrupted,
+    ReplicationInterruptionEnded,
+    ServiceInterrupted,
+    ServiceInterruptionEnded,
+)
 from regnal.events.sites import CrossSiteChanged
 from regnal.events.upgrades import (
     UpgradeAbandoned,
@@ -88,6 +94,10 @@ EVENT_CLASSES: tuple[type[Event], ...] = (
     SwitchoverCancelled,
     SwitchoverCompleted,
     CommitsReleased,
+    ServiceInterrupted,
+    ServiceInterruptionEnded,
+    ReplicationInterrupted,
+    ReplicationInterruptionEnded,
     UpgradeStarted,
     UpgradeCommitted,
     UpgradeAbandoned,

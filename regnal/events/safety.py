@@ -45,7 +45,9 @@ class PauseChanged(Event):
 
 
 class ConfigurationChanged(Event):
-    """The dynamic configuration in the DCS changed."""
+    """The dynamic configuration in the DCS changed, other than by the records that Regnal keeps
+    there, such as the progress of a roll.
+    """
 
     name: ClassVar[EventName] = "configuration.changed"
     of_cluster: ClassVar[bool] = True

@@ -15,6 +15,7 @@ EventSeverity: TypeAlias = Literal["bad", "doubtful", "good", "plain"]
 _ERROR_EVENTS = (
     "failover.started",
     "leader.lost",
+    "service.interrupted",
     "postgres.crashed",
     "postgres.diverged",
     "postgres.operation_failed",
@@ -26,6 +27,7 @@ _ERROR_EVENTS = (
 )
 _WARNING_EVENTS = (
     "leader.suspected",
+    "replication.interrupted",
     "guard.failed",
     "watchdog.failed",
     "configuration.rejected",

@@ -10,6 +10,10 @@ read.
 from typing import NamedTuple
 
 from regnal.actors.facts_update import update_facts_from_journal
+from regnal.actors.shared.bootstrap_end import BOOTSTRAP_END_KEY
+from regnal.actors.shared.pitr import RESTORE_KEY
+from regnal.actors.shared.roll import ROLL_KEY
+from regnal.actors.shared.upgrade import UPGRADE_KEY
 from regnal.events.base import Event
 from regnal.events.citus import CITUS_MESSAGES, citus_event
 from regnal.events.cloudevents import (
@@ -19,7 +23,11 @@ from regnal.events.cloudevents import (
     Reporter,
     cloud_event,
 )
-from regnal.events.from_postgres import POSTGRES_MESSAGES, postgres_events
+from regnal.events.from_postgres import (
+    POSTGRES_MESSAGES,
+    postgres_events,
+    standby_names_events,
+)
 from regnal.events.from_requests import REQUEST_MESSAGES, request_events
 from regnal.events.from_upgrades import upgrade_events
 from regnal.events.held_commits import release_events
@@ -28,12 +36,18 @@ from regnal.events.incidents import (
     IncidentExplained,
     IncidentOpened,
 )
+from regnal.events.interruptions import (
+    RECORD_MESSAGES,
+    interruption_events,
+    is_awaiting_report,
+)
 from regnal.events.leader_key_events import apply_snapshot, elected_events, lost_event
 from regnal.events.leader_suspicion import (
     SUSPICION_MESSAGES,
     check_suspicion,
     hang_events,
     note_working_leader,
+    report_suspicion,
     suspicion_events,
     withdrawal_events,
 )
@@ -96,6 +110,7 @@ TRANSLATED_MESSAGES: tuple[type[Message], ...] = (
     incidents.IncidentJudged,
     *REQUEST_MESSAGES,
     *POSTGRES_MESSAGES,
+    *RECORD_MESSAGES,
     *SUSPICION_MESSAGES,
     *CITUS_MESSAGES,
 )
@@ -105,6 +120,9 @@ KINDS = frozenset(kind_of(word) for word in TRANSLATED_MESSAGES) | {CROSS_SITE_K
 not be decoded.
 """
 
+_RECORD_KEYS = (ROLL_KEY, RESTORE_KEY, UPGRADE_KEY, BOOTSTRAP_END_KEY)
+"""The sections of the dynamic configuration in which Regnal records its own progress."""
+
 
 class Translation(NamedTuple):
     memory: TranslatorState
@@ -112,7 +130,12 @@ class Translation(NamedTuple):
 
 
 def is_translated(memory: TranslatorState, kind: str) -> bool:
-    """Return True if a message of this kind can affect the translation now.
+    """Return True if a message of this kind can affect the translation now."""
+    return _is_content_needed(memory, kind) or is_awaiting_report(memory)
+
+
+def _is_content_needed(memory: TranslatorState, kind: str) -> bool:
+    """Return False if at most the message's time matters.
 
     PostgreSQL is observed in every cycle, but that matters only during a suspicion, and
     until a standby streams after a restart or a change of leader.
@@ -131,18 +154,31 @@ def translate(
     """Return the updated state and the events for one message. `time` is the timestamp
     for those events.
     """
-    memory, drafts = _draft_events(memory, envelope, reporter, time)
-    facts = update_facts_from_journal(memory.facts, envelope.message, envelope.at)
-    if facts is not memory.facts:
-        memory = memory.model_copy(update={"facts": facts})
-    memory, released = release_events(memory, envelope.at, reporter)
+    memory, drafts = interruption_events(memory, envelope, reporter, time)
+    if _is_content_needed(memory, kind_of(type(envelope.message))):
+        memory, others = _apply_message(memory, envelope, reporter, time)
+        drafts += others
     origin = EventOrigin(envelope.id, time)
     events = []
-    for one in (*drafts, *released):
+    for one in drafts:
         identity = one.identity or envelope.id
         trace = one.trace or _trace(memory, envelope, one)
         events.append(cloud_event(one.event, identity, reporter, origin, trace))
     return Translation(memory, tuple(events))
+
+
+def _apply_message(
+    memory: TranslatorState, envelope: Envelope[Message], reporter: Reporter, time: str
+) -> tuple[TranslatorState, list[EventDraft]]:
+    """Return the message's own events, followed by those that the new state makes due."""
+    memory, drafts = _draft_events(memory, envelope, reporter, time)
+    facts = update_facts_from_journal(memory.facts, envelope.message, envelope.at)
+    if facts is not memory.facts:
+        memory = memory.model_copy(update={"facts": facts})
+    memory, suspected = report_suspicion(memory, envelope.at)
+    memory, names = standby_names_events(memory, reporter)
+    memory, released = release_events(memory, envelope.at, reporter)
+    return memory, [*drafts, *suspected, *names, *released]
 
 
 def _trace(
@@ -166,9 +202,9 @@ def _draft_events(
             memory, recovered = withdrawal_events(memory, view, now)
             memory, steps = upgrade_events(check_suspicion(memory, view, now), view)
             memory, elected = apply_snapshot(memory, view, now)
-            memory, suspected = hang_events(memory, envelope, view, reporter)
+            memory, responsive = hang_events(memory, envelope, view, reporter)
             memory, endings = ending_events(memory, view, reporter, time)
-            return memory, [*recovered, *steps, *elected, *suspected, *endings]
+            return memory, [*recovered, *steps, *elected, *responsive, *endings]
         case dcs_changes.LeaderElected(member=member, previous=previous):
             return elected_events(memory, member, previous)
         case dcs_changes.LeaderLost(previous=former):
@@ -208,7 +244,9 @@ def _draft_incident_events(
     message = envelope.message
     match message:
         case incidents.IncidentOpened():
-            return record_opened_incident(memory, message, _opened_event(message))
+            return record_opened_incident(
+                memory, message, _opened_event(message), reporter
+            )
         case incidents.SuccessorNoted():
             return completion_events(record_successor(memory, message), reporter)
         case incidents.IncidentSettled(incident=name):
@@ -238,7 +276,7 @@ def _draft_other_events(
     from_request = request_events(memory, envelope.message)
     if from_request is not None:
         return from_request
-    return postgres_events(memory, envelope.message)
+    return postgres_events(memory, envelope.message, reporter)
 
 
 def _configuration_events(
@@ -249,10 +287,10 @@ def _configuration_events(
         after = cluster.config
         if cluster.config_revision is not None:
             revision = str(cluster.config_revision) or None
-    changed = ConfigurationChanged(
-        options=changed_options(before, after), removed=removed
-    )
-    drafts = [EventDraft(changed, revision)]
+    keys = changed_options(before, after)
+    options = keys and tuple(key for key in keys if key not in _RECORD_KEYS)
+    changed = ConfigurationChanged(options=options, removed=removed)
+    drafts = [] if keys and not options else [EventDraft(changed, revision)]
     if after is not None:
         paused = is_paused(after)
         if paused != is_paused(before):

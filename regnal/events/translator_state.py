@@ -6,11 +6,15 @@ the same events as one that ran without interruption.
 """
 
 import json
+import math
 from typing import Any, Literal, NamedTuple
 
-from pydantic import BaseModel, ConfigDict, field_serializer, model_validator
+from pydantic import Field, field_serializer, model_validator
 
 from regnal.actors.facts import Facts
+from regnal.actors.shared.stale_status import ACTIVE_LEADER_ROLES
+from regnal.events.interruption_state import Interruption
+from regnal.events.stored_model import StoredModel
 from regnal.messages.base import (
     LSN,
     Bytes,
@@ -37,17 +41,16 @@ DEFAULT_TTL: Seconds = 30.0
 STOPPED_STATES = ("stopping", "stopped")
 """The states that a member publishes during and after a shutdown of PostgreSQL."""
 
+RECONNECTION_TIME: Seconds = 10.0
+"""Time in which a standby reconnects to a restarted leader: two of PostgreSQL's default retries."""
+
 _LEGACY_CLUSTER_FIELDS = frozenset(
     {"is_led", "conn_urls", "view_config", "config_revision"}
 )
 """Fields that releases up to 0.2.0 stored instead of `facts`."""
 
 
-class _StoredModel(BaseModel):
-    model_config = ConfigDict(frozen=True, extra="ignore", ser_json_inf_nan="strings")
-
-
-class Suspicion(_StoredModel):
+class Suspicion(StoredModel):
     """This member's evidence that the leader has failed."""
 
     since: Instant
@@ -66,8 +69,11 @@ class Suspicion(_StoredModel):
     has_published: bool = False
     """True if the leader has changed its member key since `since`."""
 
+    is_reported: bool = True
+    """False while a planned step of the leader explains the symptoms."""
 
-class PendingHandover(_StoredModel):
+
+class PendingHandover(StoredModel):
     """A leader key that names a member which might not have acquired it yet."""
 
     former: MemberName
@@ -77,7 +83,7 @@ class PendingHandover(_StoredModel):
     """True if `leader.elected` is due when the handover completes."""
 
 
-class ObservedTerm(_StoredModel):
+class ObservedTerm(StoredModel):
     """A leadership term, identified by the revision of the leader key."""
 
     leader: MemberName
@@ -96,6 +102,11 @@ class ObservedTerm(_StoredModel):
     if there is none.
     """
 
+    excused_until: Instant | None = None
+    """Time until which the leader's promotion, restart or stop explains the loss of a stream.
+    It is infinite during that step, and None without one.
+    """
+
     failed_at: Instant | None = None
     """Time at which the leader first published a crash or a hang, or None if it has not done
     so since it last recovered.
@@ -111,7 +122,7 @@ class ObservedTerm(_StoredModel):
     """The members in that snapshot, or none if an earlier run of the daemon received it."""
 
 
-class UnendedFailover(_StoredModel):
+class UnendedFailover(StoredModel):
     """A reported `failover.started` without an ending. It outlasts a restart of the daemon."""
 
     incident: str
@@ -124,7 +135,7 @@ class UnendedFailover(_StoredModel):
     """The members that have been present since that term."""
 
 
-class TrackedLeaderChange(_StoredModel):
+class TrackedLeaderChange(StoredModel):
     """A change of leader, tracked from the incident that reports the end of a term."""
 
     incident: str
@@ -166,7 +177,7 @@ class TrackedLeaderChange(_StoredModel):
         return end - min(self.suspicion.since, self.stopping_at or end)
 
 
-class CommitHold(_StoredModel):
+class CommitHold(StoredModel):
     """The period after a promotion in which commits wait for a synchronous standby."""
 
     since: Instant
@@ -175,13 +186,13 @@ class CommitHold(_StoredModel):
     """The leader change, or None until its completion has been reported."""
 
 
-class ObservedPromotion(_StoredModel):
+class ObservedPromotion(StoredModel):
     timeline: Timeline
     lsn: LSN
     at: Instant
 
 
-class TrackedRequest(_StoredModel):
+class TrackedRequest(StoredModel):
     """A switchover or cancellation request that this member received."""
 
     request: RequestId
@@ -192,7 +203,7 @@ class TrackedRequest(_StoredModel):
     """
 
 
-class TranslatorState(_StoredModel):
+class TranslatorState(StoredModel):
     reign: ObservedTerm | None = None
     """The most recently observed term."""
 
@@ -231,6 +242,16 @@ class TranslatorState(_StoredModel):
     role: str | None = None
     timeline: Timeline | None = None
     synchronous: str | None = None
+    has_unreported_names: bool = False
+    """True if `synchronous` last changed while this member was not the leader."""
+
+    is_committing: bool = False
+    """True if the record shows that the commits of the local primary complete."""
+
+    standbys: tuple[MemberName, ...] = ()
+    """The members that have been connected to that primary."""
+
+    interruptions: tuple[Interruption, ...] = ()
     unsettled: tuple[str, ...] = ()
     """IDs of the incidents that are not settled, newest last."""
 
@@ -241,7 +262,7 @@ class TranslatorState(_StoredModel):
     """The hold whose release is still to be reported, or None if there is none."""
 
     requests: tuple[TrackedRequest, ...] = ()
-    refusals: dict[str, str] = {}
+    refusals: dict[str, str] = Field(default_factory=dict)
     """The last reported error for each slot that could not be changed."""
 
     upgrade_events: tuple[str, ...] = ()
@@ -273,11 +294,19 @@ class TranslatorState(_StoredModel):
         """Return the term in progress, or None if there is no leader."""
         return self.reign if self.facts.leader is not None else None
 
+    def is_leader(self, name: MemberName) -> bool:
+        """Return True if this member, whose name is `name`, leads as far as it knows."""
+        if self.role in ACTIVE_LEADER_ROLES:
+            return self.facts.leader in (None, name)
+        return self.facts.leader == name and self.is_seen and self.dcs_since is not None
+
     def after_restart(self) -> TranslatorState:
         """Return the state for a new run of the daemon. Earlier instants may be from
         another boot, and changes during the downtime were not reported.
         """
-        forgotten = dict.fromkeys(("suspicion", "stopping_at", "failed_at", "ended_at"))
+        forgotten = dict.fromkeys(
+            ("suspicion", "stopping_at", "excused_until", "failed_at", "ended_at")
+        )
         terms = {
             name: term.model_copy(update={**forgotten, "witnesses": ()})
             for name, term in (("reign", self.reign), ("former", self.former))
@@ -314,6 +343,7 @@ class TranslatorState(_StoredModel):
                 witnesses=tuple(member.name for member in view.members),
                 suspicion=current.suspicion if current else None,
                 failed_at=_failed_at(current, view, now),
+                excused_until=_excused_until(self, view, now),
                 stopping_at=_stopping_at(current, self.facts.cluster, view, now)
                 if self.has_seen_leader_work
                 else None,
@@ -478,6 +508,26 @@ def _failed_at(
     if leader is None:
         return None
     return now if leader.state == "crashed" or leader.is_hanging else None
+
+
+def _excused_until(
+    memory: TranslatorState, view: ClusterView, now: Instant
+) -> Instant | None:
+    leader = view.leader_member
+    state = leader.state if leader is not None else "stopped"
+    # The stream from the former leader can end after its successor has got the key.
+    term, last = memory.current_term, memory.reign
+    is_new = last is not None and last.leader != view.leader_name
+    term = None if is_new else term
+    is_successor = is_new or (term is not None and term.excused_until == math.inf)
+    awaits_promotion = is_successor and leader is not None and leader.role == "replica"
+    if state in ("restarting", "stopping") or (state == "running" and awaits_promotion):
+        return math.inf
+    if term is None or term.excused_until is None:
+        return None
+    if state in ("running", "stopped"):
+        return min(term.excused_until, now + RECONNECTION_TIME)
+    return math.inf if (state, term.excused_until) == ("starting", math.inf) else None
 
 
 def _stopping_at(

@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from regnal.actors.shared.pitr import parse_restore
+from regnal.actors.shared.roll import ROLL_KEY
 from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.bridges.postgres.restore.owner import restore_staging_directory
 from regnal.bridges.postgres.restore.pending import read_pending
@@ -18,8 +19,6 @@ from regnal.operations.errors import CommandError
 from regnal.operations.frontend import suggested_command
 from regnal.operations.session import Session
 from regnal.operations.settings import dynamic_configuration
-
-ROLL_KEY = "roll"
 
 
 def _reject_during_roll(view: ClusterView) -> None:

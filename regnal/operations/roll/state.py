@@ -13,13 +13,14 @@ from typing import Any
 
 import psutil
 
+from regnal.actors.shared.roll import ROLL_KEY
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import frozen
 from regnal.messages.masking import masked_text
 from regnal.operations.config_keys import update_config_entry
 from regnal.operations.errors import CommandError
-from regnal.operations.exclusion import ROLL_KEY, check_roll_may_run
+from regnal.operations.exclusion import check_roll_may_run
 from regnal.operations.session import ClusterHandle
 from regnal.operations.settings import dynamic_configuration
 

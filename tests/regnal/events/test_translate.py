@@ -260,6 +260,7 @@ def test_events_of_different_members_have_different_ids() -> None:
 LED = ClusterObserved(view=PG1)
 STREAM_ENDED = ReplicationEnded(received_lsn=None)
 SILENT = LeaderFellSilent(leader="pg1", revision=5, last_beat_at=100.0)
+IDLE = PostgresObserved(status=STREAMING.status.model_copy(update={"receiver": None}))
 REPLACED = (*LOST[1:], opened(), *ELECTED, NOTED, PROMOTED)
 
 
@@ -287,30 +288,30 @@ def test_the_first_symptom_is_published_and_starts_the_outage(
     assert completed.data["symptom"] == symptom
 
 
-@pytest.mark.parametrize(("revision", "count"), [(5, 1), (6, 0)])
+@pytest.mark.parametrize(
+    ("revision", "symptom"), [(5, "postgres_exited"), (6, "replication_ended")]
+)
 def test_a_stop_notice_counts_only_for_the_current_sync_key(
-    revision: int, count: int
+    revision: int, symptom: str
 ) -> None:
     sync = SyncState(leader="pg1", standbys=("pg2",), quorum=0, revision=revision)
     seen = ClusterObserved(view=PG1.model_copy(update={"sync": sync}))
-    assert len(translate_all(seen, LeaderEnded(leader="pg1", revision=5))) == count
+    (event,) = translate_all(seen, LeaderEnded(leader="pg1", revision=5), STREAM_ENDED)
+    assert event.data["symptom"] == symptom
 
 
 @pytest.mark.parametrize(
-    ("meanwhile", "expected"),
-    [
-        ((), ["leader.suspected", "leader.recovered"]),
-        ((STREAM_ENDED,), ["leader.suspected"]),
-    ],
+    ("revision", "symptom"), [(5, "postgres_exited"), (6, "replication_ended")]
 )
-def test_a_stop_notice_is_withdrawn_by_a_later_sync_key(meanwhile, expected):
+def test_a_stop_notice_is_withdrawn_by_a_later_sync_key(revision, symptom):
     def seen(revision):
         sync = SyncState(leader="pg1", standbys=("pg2",), quorum=0, revision=revision)
         return ClusterObserved(view=WROTE.view.model_copy(update={"sync": sync}))
 
-    notice = (seen(5), LeaderEnded(leader="pg1", revision=5), *meanwhile)
-    assert names(translate_all(*notice, seen(5))) == ["leader.suspected"]
-    assert names(translate_all(*notice, seen(6))) == expected
+    notice = (seen(5), LeaderEnded(leader="pg1", revision=5), seen(revision))
+    assert translate_all(*notice) == []
+    events = translate_all(*notice, STREAM_ENDED, seen(7))
+    assert [one.data["symptom"] for one in events] == [symptom]
 
 
 def test_a_suspicion_ends_with_its_last_symptom() -> None:
@@ -335,13 +336,40 @@ def test_a_reported_exit_is_over_only_with_a_new_stream() -> None:
     sync = SyncState(leader="pg1", standbys=("pg2",), quorum=0, revision=5)
     seen = ClusterObserved(view=PG1.model_copy(update={"sync": sync}))
     exited = (seen, LeaderEnded(leader="pg1", revision=5), STREAMING)
-    assert names(translate_all(*exited)) == ["leader.suspected"]
-    idle = PostgresObserved(
-        status=STREAMING.status.model_copy(update={"receiver": None})
-    )
-    for end in (STREAM_ENDED, idle):
+    for end in (STREAM_ENDED, IDLE):
+        assert translate_all(*exited, end)[0].data["symptom"] == "postgres_exited"
         events = translate_all(*exited, end, WROTE, STREAMING)
         assert names(events)[-1] == "leader.recovered"
+
+
+RESTARTING = published(state="restarting")
+
+
+@pytest.mark.parametrize(
+    "messages",
+    [
+        (STREAM_ENDED, published(state="starting"), *[IDLE] * 20, WROTE, STREAMING),
+        (LEADING, STREAM_ENDED, IDLE, STREAMING),
+    ],
+    ids=["slow start", "stream ends late"],
+)
+def test_a_planned_restart_is_no_suspicion(messages):
+    assert translate_all(LEADING, RESTARTING, *messages) == []
+
+
+@pytest.mark.parametrize(
+    "trouble",
+    [
+        (published(state="restart failed"),),
+        (SILENT,),
+        (LEADING, *[IDLE] * 11),
+        (LEADING, STREAMING, STREAM_ENDED),
+    ],
+    ids=["failed start", "lost host", "no stream afterward", "crash afterward"],
+)
+def test_trouble_during_a_planned_restart_is_suspected(trouble):
+    events = translate_all(LEADING, RESTARTING, STREAM_ENDED, *trouble)
+    assert names(events) == ["leader.suspected"]
 
 
 DCS_LOST, DCS_BACK = StoreLost(error="timed out"), StoreBack(away_for=20.0)
@@ -597,6 +625,15 @@ def test_pause_event_is_derived_from_configuration() -> None:
     assert events[2].data["removed"] is True
 
 
+def test_the_record_of_a_roll_is_no_change_of_the_configuration():
+    messages = []
+    for config in ('{"ttl": 30}', '{"ttl": 30, "roll": {}}', '{"ttl": 20}'):
+        view = PG1.model_copy(update={"config": config})
+        messages += ClusterObserved(view=view), ConfigurationKeyChanged(removed=False)
+    del messages[1]
+    assert [one.data["options"] for one in translate_all(*messages)] == [["ttl"]]
+
+
 def test_only_unexpected_postmaster_exit_is_published_as_crash() -> None:
     ended = PostmasterExited(
         pid=5, exit_status=None, signal=9, expected=True, control=None
@@ -633,16 +670,23 @@ def test_the_exit_of_a_server_of_initdb_is_no_crash() -> None:
 def test_repeated_slot_error_is_published_once() -> None:
     refused = SlotRefused(name="pg3", change="dropped", error="is active")
     other = refused.model_copy(update={"error": "no such slot"})
-    assert names(translate_all(refused, refused, other)) == [
-        "slot.refused",
-        "slot.refused",
-    ]
+    messages = (LED, refused, refused, other)
+    assert names(translate_all(*messages, by="pg1")) == ["slot.refused"] * 2
+    assert translate_all(*messages) == []
 
 
 def test_initially_empty_standby_names_are_not_published() -> None:
     none = StandbyNamesFound(value="", lsn=None)
-    events = translate_all(none, StandbyNamesFound(value="pg3", lsn=None), none)
+    events = translate_all(
+        LED, none, StandbyNamesFound(value="pg3", lsn=None), none, by="pg1"
+    )
     assert [e.data["names"] for e in events] == ["pg3", ""]
+
+
+def test_standby_names_are_published_once_the_member_leads():
+    assert translate_all(LED, RELEASE) == []
+    event, _ = translate_all(LED, RELEASE, *ELECTED)
+    assert event.data == {"names": "pg3", "previous": None}
 
 
 def test_every_handled_kind_is_a_message_type() -> None:
