@@ -15,7 +15,8 @@ type ServiceState = Literal["serving", "refusing", "stalled", "unknown", "absent
 
 - `serving`: It can connect, and its commits complete.
 - `refusing`: It cannot connect. Sessions that are already open may still commit.
-- `stalled`: Its commits do not complete. This takes precedence over `refusing`.
+- `stalled`: Its commits do not complete. This takes precedence over `refusing`, except for an
+  unreadable data directory.
 - `unknown`: The probe has no result, and no evidence of a fault.
 - `absent`: No primary runs here, or it has begun a shutdown that the daemon requested.
 """

@@ -102,8 +102,7 @@ def _documents(before: RestState, rest: RestState, now: Instant) -> Documents:
 def _snapshot(rest: RestState, settings: Settings) -> StatusSnapshot:
     status = rest.postgres
     role = role_of(rest)
-    serves = rest.clients_miss is None and not rest.refuses_every_client
-    runs = is_running(rest) and serves and not _serves_diverged_data(rest)
+    runs = is_running(rest) and not rest.is_unusable and not _serves_diverged_data(rest)
     return StatusSnapshot(
         document=rest.documents.status,
         state=state_of(rest),

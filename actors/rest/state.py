@@ -220,6 +220,19 @@ class RestState(MemberStatus):
     published: StatusSnapshot | None = None
 
     @property
+    def is_unusable(self) -> bool:
+        """Return True if the health checks must fail although the server runs.
+
+        A load balancer then ends the server's sessions. Those of a primary have no other server
+        to go to, so a refusal of new ones counts only if the open ones cannot work either.
+        """
+        if self.clients_miss is not None:
+            return True
+        if self.role == "primary":
+            return self.obstacle == "data_directory"
+        return self.refuses_every_client
+
+    @property
     def accepts_writes(self) -> bool:
         """Return True if PostgreSQL is a running primary that is not hung or being
         stopped.
@@ -229,8 +242,7 @@ class RestState(MemberStatus):
             and self.phase
             not in ("stopping", "stopped", "restarting", "starting", "upgrading")
             and not self.demoting
-            and self.clients_miss is None
-            and not self.refuses_every_client
+            and not self.is_unusable
             and self.postgres is not None
             and self.postgres.process in ("accepting", "unresponsive")
         )

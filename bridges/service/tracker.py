@@ -198,7 +198,7 @@ class ServiceTracker:
         if self._commits is None:
             return
         findings = [one.finding for one in (self._commits, self._logins) if one]
-        finding = min(findings, key=lambda one: _PRECEDENCE.index(one.state))
+        finding = min(findings, key=_rank)
         if finding != self.recorded:
             yield self._change_to(finding, transition, now)
 
@@ -221,6 +221,13 @@ class ServiceTracker:
             former_seen_ago=transition.former_seen_ago(now),
             first_seen_ago=now - transition.first_seen_at,
         )
+
+
+def _rank(finding: Finding) -> int:
+    """An unreadable data directory comes first, because it also stops the WAL senders."""
+    return (
+        -1 if finding.obstacle == "data_directory" else _PRECEDENCE.index(finding.state)
+    )
 
 
 def _seen_at(result: _Result | None) -> Instant | None:

@@ -30,8 +30,8 @@ from tests.actors.builders import (
 
 EFFECTS = {
     "data_directory": ("refusing", False, "refused"),
-    "server_files": ("refusing", False, "refused"),
-    "shutdown": ("refusing", False, "refused"),
+    "server_files": ("refusing", True, "refused"),
+    "shutdown": ("refusing", True, "refused"),
     "recovery": ("refusing", True, "refused"),
     "login_lock": ("refusing", True, "refused"),
     "connection_limit": ("refusing", True, "unknown"),

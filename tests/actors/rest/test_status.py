@@ -638,7 +638,7 @@ def test_an_unresponsive_server_shows_none_of_its_last_values_as_current() -> No
 
 
 @pytest.mark.parametrize("affects_every_client", [True, False])
-def test_health_checks_fail_only_if_no_client_can_log_in(
+def test_only_a_standby_fails_health_checks_if_no_client_can_log_in(
     affects_every_client: bool,
 ) -> None:
     """CONN-03."""
@@ -647,7 +647,8 @@ def test_health_checks_fail_only_if_no_client_can_log_in(
     )
     writer = snapshot(leader().receive(primary(postmaster_pid=7), failed))
     reader = snapshot(replica().receive(standby(postmaster_pid=7), failed))
-    assert writer.accepts_writes == reader.is_replica == (not affects_every_client)
+    assert writer.accepts_writes
+    assert reader.is_replica == (not affects_every_client)
     rest = replica().receive(standby(postmaster_pid=7), failed).state
     published = parse_status("pg2", status_document(rest).encode())
     assert published.refuses_clients == affects_every_client
