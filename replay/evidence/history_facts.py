@@ -44,7 +44,6 @@ from regnal.replay.evidence.wall_clock import parse_wall_time
 
 RESET_ON_START: tuple[StateVariable, ...] = (
     "service",
-    "hang",
     "phase",
     "postgres",
     "replication",

@@ -1,11 +1,9 @@
 """Track PostgreSQL's state, WAL positions and crashes from the journaled observations."""
 
-from collections.abc import Iterable
 from typing import Any
 
 from regnal.actors.facts import Facts
 from regnal.actors.facts_update import server_role
-from regnal.messages.application_name import sender_key
 from regnal.messages.availability import ServiceObserved
 from regnal.messages.base import LSN, Seconds
 from regnal.messages.citus import CoordinatorNotified, NotifyCoordinator
@@ -21,7 +19,6 @@ from regnal.messages.postgres import (
     RestartPostgres,
     StopPostgres,
     SynchronousStandbysSet,
-    WalSender,
 )
 from regnal.messages.takeover import ReceivingStopped
 from regnal.replay.evidence.decoding import BackendCrashed, decode_event
@@ -83,16 +80,12 @@ class ServerTracker:
                 )
             case BackendCrashSurvived() as survived:
                 self._record_backend_crash(survived, entry, when)
-                self._record_streaming(when, ())
-            case ServiceObserved(silent_for=silent_for) as hang if silent_for > 0:
+            case ServiceObserved(silent_for=silent_for) if silent_for > 0:
                 # The report arrives late and states how long clients have already
                 # waited.
                 since = self._after_last_start(when._replace(at=when.at - silent_for))
                 history.record_change("service", since, "silent", number)
-                extent = "complete" if hang.hung_for > 0 else "partial"
-                history.record_change("hang", when, extent, number)
             case ServiceObserved(lasted=lasted):
-                history.record_change("hang", when, "partial", number)
                 if lasted:
                     since = when._replace(at=when.at - lasted)
                     history.record_change("service", since, "silent", number)
@@ -169,18 +162,6 @@ class ServerTracker:
             for sender in status.senders:
                 known = history.received.setdefault(sender.application_name, [])
                 _record_position(known, when, sender.flush_lsn)
-        # The status of a recovering server still has the WAL senders from before the crash.
-        self._record_streaming(when, () if state == "starting" else status.senders)
-
-    def _record_streaming(self, when: BootTime, senders: Iterable[WalSender]) -> None:
-        names = frozenset(
-            sender_key(one.application_name)
-            for one in senders
-            if one.state == "streaming"
-        )
-        known = self.history.streaming
-        if not known or known[-1][1] != names:
-            known.append((when, names))
 
     def _record_backend_crash(
         self, survived: BackendCrashSurvived, entry: ScannedRecord, when: BootTime

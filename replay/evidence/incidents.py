@@ -11,7 +11,7 @@ from typing import Literal
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.frozen import frozen, replace
 from regnal.replay.evidence.evidence import Evidence, Timestamp
-from regnal.replay.evidence.minor_incident import MinorIncident
+from regnal.replay.evidence.minor_incident import MinorIncident, MinorIncidentKind
 from regnal.replay.evidence.minor_incidents import find_minor_incidents
 from regnal.replay.evidence.outages import (
     MAX_SWITCHOVER_OUTAGE,
@@ -26,28 +26,9 @@ IncidentKind = Literal[
     "leader_changed",
     "primary_interrupted",
     "leaderless",
-    "primary_became_standby",
-    "standby_leader_changed",
-    "leader_key_lost",
-    "store_outage",
-    "replica_lost",
-    "replica_rebuilt",
-    "daemon_interrupted",
-    "stall",
-    "actor_failed",
-    "second_primary",
-    "logins_failed",
-    "clock_stepped",
-    "request_failed",
-    "switchover_failed",
-    "synchronous_changed",
-    "commits_waited",
-    "unresponsive",
-    "wraparound",
-    "paused",
     "cluster_stopped",
     "cluster_restored",
-    "cluster_created",
+    MinorIncidentKind,
 ]
 
 IncidentSeverity = Literal["outage", "degraded", "notice"]

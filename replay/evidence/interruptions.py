@@ -6,8 +6,9 @@ from typing import Literal
 from regnal.messages.base import Seconds
 from regnal.messages.host import StallNoticed
 from regnal.messages.incidents import IncidentOpened
+from regnal.messages.service import ConfirmationChanged
 from regnal.replay.evidence.decoding import StandbysWatched
-from regnal.replay.evidence.evidence import Evidence, MemberEvent, Timestamp
+from regnal.replay.evidence.evidence import Evidence, MemberEvent
 from regnal.replay.evidence.minor_incident import (
     MERGE_WINDOW,
     MinorIncident,
@@ -45,18 +46,13 @@ def _is_notable(evidence: Evidence, one: Interruption) -> bool:
     if change.state == "unknown":
         since, until = one.earliest, one.until + MERGE_WINDOW
         return evidence.first(since, until, StallNoticed, member=one.member) is None
-    is_unnamed = change.obstacle == "standbys" and not change.standbys
-    return not is_unnamed or _had_replication(evidence, one.since)
-
-
-def _had_replication(evidence: Evidence, until: Timestamp) -> bool:
-    return any(
-        any(evidence.overlapping(name, "replication", "streaming", 0.0, until))
-        or any(
-            names and evidence.clocks.to_timestamp(when) < until
-            for when, names in history.streaming
-        )
-        for name, history in evidence.histories.items()
+    if change.obstacle != "standbys" or change.standbys:
+        return True
+    return evidence.first(
+        evidence.start, one.since, ConfirmationChanged
+    ) is not None or any(
+        any(evidence.overlapping(name, "replication", "streaming", 0.0, one.since))
+        for name in evidence.members
     )
 
 

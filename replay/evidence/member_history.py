@@ -35,7 +35,6 @@ StateVariable = Literal[
     "leader",
     "paused",
     "service",
-    "hang",
 ]
 """The name of a state variable that is tracked for each member. The values are:
 
@@ -48,7 +47,6 @@ StateVariable = Literal[
 - `leader`: the holder of the leader key as this member sees it, or `nobody`.
 - `paused`: paused, automatic.
 - `service`: `silent` if PostgreSQL is unresponsive to clients, otherwise `given`.
-- `hang`: `complete` while an unresponsive server also writes no WAL, otherwise `partial`.
 """
 
 
@@ -203,9 +201,6 @@ class MemberHistory:
 
     received: dict[MemberName, list[WalSample]] = field(default_factory=dict)
     """Sampled flush LSNs of each standby of this primary."""
-
-    streaming: list[tuple[BootTime, frozenset[str]]] = field(default_factory=list)
-    """The sender keys of the standbys that streamed from this member, at each change."""
 
     replay_backlog: list[WalSample] = field(default_factory=list)
     """Sampled replay backlog as a standby: bytes of WAL received but not yet replayed."""

@@ -48,7 +48,6 @@ from regnal.replay.evidence.standbys import (
     find_expired_members,
     find_lost_replicas,
     find_rebuilt_replicas,
-    find_standby_exits,
 )
 from regnal.replay.evidence.terms import LeadershipTerm
 from regnal.replay.evidence.wraparounds import find_wraparounds
@@ -356,7 +355,6 @@ FINDERS: tuple[Finder, ...] = (
     find_lost_replicas,
     find_service_incidents,
     find_wraparounds,
-    find_standby_exits,
     find_expired_members,
     find_rebuilt_replicas,
     find_daemon_crashes,

@@ -37,7 +37,12 @@ class ServicePeriod(NamedTuple):
 
     @property
     def is_blocked(self) -> bool:
-        return _is_blocking(self.event.content)
+        change = self.event.content
+        is_refused = change.refuses_every_client or change.obstacle in (
+            "recovery",
+            "hang",
+        )
+        return change.state == "stalled" or is_refused
 
 
 @dataclass(frozen=True, eq=False)
@@ -50,8 +55,11 @@ class Interruption:
     since: Timestamp
     until: Timestamp
     is_over: bool
-    shortest: Seconds
-    """The time for which the record proves that commits or all logins failed."""
+
+    @property
+    def shortest(self) -> Seconds:
+        """The time for which the record proves that commits or all logins failed."""
+        return sum(one.last_seen - one.since for one in self.periods if one.is_blocked)
 
     @property
     def is_exact(self) -> bool:
@@ -126,11 +134,6 @@ def find_last_interruption(
     return None if found.is_over or is_brief else found
 
 
-def _is_blocking(change: ServiceChanged) -> bool:
-    is_refused = change.refuses_every_client or change.obstacle in ("recovery", "hang")
-    return change.state == "stalled" or is_refused
-
-
 def _is_unserved(period: ServicePeriod) -> bool:
     """If only the daemon's own login fails, its open session still examines the commits."""
     return period.is_blocked or period.event.content.obstacle == "no_response"
@@ -143,15 +146,9 @@ def _classify(period: ServicePeriod) -> tuple[bool, bool]:
 
 def _join(periods: tuple[ServicePeriod, ...]) -> Interruption:
     first, last = periods[0], periods[-1]
-    proven = sum(one.last_seen - one.since for one in periods if one.is_blocked)
+    member = first.event.member
     return Interruption(
-        periods=periods,
-        member=first.event.member,
-        earliest=first.earliest,
-        since=first.since,
-        until=last.until,
-        is_over=last.is_over,
-        shortest=proven,
+        periods, member, first.earliest, first.since, last.until, last.is_over
     )
 
 

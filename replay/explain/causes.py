@@ -510,8 +510,8 @@ CAUSES: Mapping[str, CauseDescription] = {
         "standby than synchronous_node_count",
     ),
     "standby_silent": CauseDescription(
-        "synchronous standby {member} was connected but did not confirm WAL",
-        "the leader saw that the standby received WAL without confirming it",
+        "synchronous standby {member} did not confirm WAL",
+        "the leader recorded that its commits waited for the standby",
         "check the standby's disk and network. With remote_apply, also look "
         "for a query that blocks replay. If there is a second standby, it "
         "replaces this one within seconds. If all standbys stopped "

@@ -12,7 +12,7 @@ from regnal.replay.evidence.inferred_terms import KEY_EXPIRY_TOLERANCE
 from regnal.replay.explain.causes import REQUESTED_CAUSES
 from regnal.replay.explain.clauses import describe_blocker
 from regnal.replay.explain.findings import CauseAnalysis, CauseFinding, SourceRecord
-from regnal.replay.explain.outage import find_end_of_slow_shutdown
+from regnal.replay.explain.outage import START_DESCRIPTIONS, find_end_of_slow_shutdown
 from regnal.replay.explain.outage_bounds import (
     is_resumption_unrecorded,
     is_successor_observed,
@@ -79,7 +79,7 @@ def _generate_key_events(
             4, stopped_at, context.member, "PostgreSQL finished its shutdown"
         )
     if cause is None or abs(cause.timestamp - context.writes_ended) > MERGE_WINDOW:
-        text = _END_DESCRIPTIONS[outage.before.end_evidence]
+        text = START_DESCRIPTIONS[outage.before.end_evidence]
         if (
             context.evidence.state(context.member, "postgres", context.writes_ended)
             == "stopping"
@@ -126,7 +126,7 @@ def _generate_key_events(
         and term.ended <= context.end
         and not is_key_shown
     ):
-        text = _END_DESCRIPTIONS["key"]
+        text = START_DESCRIPTIONS["key"]
         since = term.ended - KEY_EXPIRY_TOLERANCE
         if context.evidence.restarted_between(since, term.ended):
             text = "its leader key was gone by this time"
@@ -192,19 +192,3 @@ def _find_cause_event(context: OutageContext, root: CauseFinding) -> _KeyEvent |
         process = "observer" if context.is_observed else "daemon"
         return _KeyEvent(2, started, first.member, f"the {process} stalled")
     return _KeyEvent(2, first.timestamp, first.member, describe_source_record(first))
-
-
-_END_DESCRIPTIONS = {
-    "observed": "PostgreSQL stopped",
-    "fenced": "the guard killed PostgreSQL because the lease or the heartbeats timed out",
-    "late": "the guard was due to kill PostgreSQL, but the host was frozen",
-    "still": "the host froze",
-    "silent": "PostgreSQL became unresponsive",
-    "standbys": "PostgreSQL stopped, as seen by its standbys",
-    "last_beat": "last heartbeat received by its standbys",
-    "last_record": "last record in its journal",
-    "last_sign": "last sign of life seen by other members (estimated)",
-    "key": "its leader key disappeared",
-    "open": "still accepting writes",
-}
-"""Descriptions of the end of writes, keyed by the kind of evidence (`EndEvidence`)."""

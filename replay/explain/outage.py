@@ -1,8 +1,5 @@
 """Measure the duration of a write outage and divide it into phases."""
 
-import math
-from itertools import pairwise
-
 from regnal.messages.availability import report_delay
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import StoreUnreachable
@@ -15,11 +12,13 @@ from regnal.messages.postgres import (
     PostmasterExited,
     ReplicationEnded,
 )
+from regnal.messages.service import ConfirmationChanged, ServiceChanged
 from regnal.messages.takeover import LeaderEnded, LeaderFellSilent
 from regnal.replay.evidence.decoding import BackendCrashed
 from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.evidence.service_record import Interruption
 from regnal.replay.explain.outage_bounds import (
+    LAST_SIGNS,
     find_bounds,
     find_polling_delay,
     find_possible_joint_stall,
@@ -52,24 +51,22 @@ DETECTION_TYPES = (
 )
 """Message types which show that a daemon or guard has detected the failure."""
 
-_START_DESCRIPTIONS = {
-    "observed": "the daemon saw PostgreSQL stop",
-    "fenced": "the guard recorded that it killed PostgreSQL",
-    "late": "the guard was due to kill PostgreSQL, but its host was frozen",
-    "still": "its host froze (writes may have continued for a while)",
+START_DESCRIPTIONS = {
+    "observed": "PostgreSQL stopped",
+    "fenced": "the guard killed PostgreSQL because the lease or the heartbeats timed out",
+    "late": "the guard was due to kill PostgreSQL, but the host was frozen",
+    "still": "the host froze",
     "silent": "PostgreSQL became unresponsive",
-    "standbys": "its standbys lost their streams",
-    "last_beat": "the last heartbeat that its standbys received",
-    "last_record": "the last record of its journal (writes may have continued for a while)",
-    "last_sign": (
-        "the last sign of life that other members saw (writes may have continued "
-        "for a while)"
-    ),
-    "key": "its leader key disappeared (writes may have stopped earlier)",
-    "probe": "other members no longer found its primary (writes may have stopped earlier)",
+    "standbys": "PostgreSQL stopped, as seen by its standbys",
+    "last_beat": "last heartbeat received by its standbys",
+    "last_record": "last record in its journal",
+    "last_sign": "last sign of life seen by other members (estimated)",
+    "key": "its leader key disappeared",
+    "probe": "other members no longer found its primary",
     "record": "the first probe that found commits waiting or clients refused",
-    "open": "writes have not stopped",
+    "open": "still accepting writes",
 }
+"""Descriptions of the end of writes, by the evidence of a `KnownStop`."""
 
 NOTICEABLE_WAIT: Seconds = 1.0
 """Shortest wait for a synchronous standby that is named as a part of an outage."""
@@ -91,11 +88,11 @@ def measure_outage(context: OutageContext) -> Outage:
     prelude, sequel = context.outage.prelude, context.outage.sequel
     recorded = [one for one in (prelude, sequel) if one is not None]
     is_announced = is_dated_by_announcement(context)
-    start = (
-        "it published that PostgreSQL was stopping"
-        if is_announced
-        else _START_DESCRIPTIONS[evidence]
-    )
+    start = START_DESCRIPTIONS[evidence]
+    if is_announced:
+        start = "it published that PostgreSQL was stopping"
+    elif evidence in LAST_SIGNS:
+        start += ", and writes may have continued for a while"
     is_polled = is_probed(context, stop) and (
         certainty == "measured" or evidence == "silent"
     )
@@ -108,7 +105,6 @@ def measure_outage(context: OutageContext) -> Outage:
         and (successor != context.member or certainty == "measured")
         and not context.evidence.covers(successor or "", context.end)
     )
-    is_hang = context.outage.before.end_evidence == "silent"
     reason, wait = context.step_down_reason, sum(one.standby_wait for one in recorded)
     return Outage(
         since=since,
@@ -123,7 +119,7 @@ def measure_outage(context: OutageContext) -> Outage:
         and is_restart_seen_in_dcs(context)
         and (reason is None or reason.signal is None),
         excludes_open_sessions=any(one.spares_open_sessions for one in recorded)
-        or (is_hang and not _was_hang_complete(context)),
+        or _has_spared_sessions(context),
         standby_wait=wait if wait >= NOTICEABLE_WAIT else None,
         commits_still_wait=bool(sequel and sequel.standby_wait and not sequel.is_over),
         stalled_since=find_possible_joint_stall(context)
@@ -162,15 +158,14 @@ def _describe_end(context: OutageContext) -> str:
     return "the next primary accepted writes" if outage.after else "the journals end"
 
 
-def _was_hang_complete(context: OutageContext) -> bool:
-    """Return True if the journal of the hung server shows that it also stopped writing WAL. A
-    blocked postmaster only keeps new clients out.
-    """
-    spans = context.evidence.spans_of(context.member, "hang")
-    return any(
-        one.state == "complete" and context.writes_ended <= one.since <= context.end
-        for one in spans
+def _has_spared_sessions(context: OutageContext) -> bool:
+    """Return True for a hang that may have affected only new clients."""
+    if context.outage.before.end_evidence != "silent" or context.is_observed:
+        return False
+    changes = context.evidence.between(
+        context.writes_ended, context.end, ServiceChanged, member=context.member
     )
+    return not any(one.content.state == "stalled" for one in changes)
 
 
 def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
@@ -299,25 +294,10 @@ def _describe_decision_phase(
 
 
 def _find_streaming_time(context: OutageContext) -> Timestamp | None:
-    """Return when the new primary first saw a standby stream, or None if its journal lacks that.
-
-    A standby's own journal does not show from which server it streams.
-    """
-    evidence, after = context.evidence, context.outage.after
-    history = evidence.histories.get(after.member) if after else None
-    if after is None or history is None:
+    """Return when the next primary first saw a standby confirm WAL, or None if it has not."""
+    if (after := context.outage.after) is None:
         return None
-    # A standby can have connected before the promotion.
-    changes = [
-        (evidence.clocks.to_timestamp(at), names) for at, names in history.streaming
-    ]
-    return next(
-        (
-            max(since, after.since)
-            for (since, names), (until, _) in pairwise(
-                [*changes, (math.inf, frozenset())]
-            )
-            if names and until > after.since and since <= after.until
-        ),
-        None,
+    changes = context.evidence.between(
+        after.since, after.until, ConfirmationChanged, member=after.member
     )
+    return next((c.timestamp for c in changes if c.content.state == "confirming"), None)

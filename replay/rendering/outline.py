@@ -2,7 +2,7 @@
 format.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Literal
 
 from regnal.messages.base import Seconds, format_lsn
@@ -124,13 +124,13 @@ class Outline:
 
 
 def build_outline(report: Story, *, is_full: bool) -> Outline:
+    return add_heading(report, _build_sections(report, is_full=is_full))
+
+
+def add_heading(report: Story, sections: Iterable[ReportSection]) -> Outline:
     title, when = heading(report)
-    return Outline(
-        title=title,
-        when=when,
-        verdict=f"{report.verdict.sentence}.",
-        sections=tuple(_build_sections(report, is_full=is_full)),
-    )
+    verdict = f"{report.verdict.sentence}."
+    return Outline(title=title, when=when, verdict=verdict, sections=tuple(sections))
 
 
 def heading(report: Story) -> tuple[str, str]:

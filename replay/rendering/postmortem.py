@@ -20,12 +20,12 @@ from regnal.replay.rendering.outline import (
     Outline,
     ReportSection,
     Table,
+    add_heading,
     build_candidate_section,
     build_coordinator_sections,
     build_outline,
     describe_author,
     format_cause,
-    heading,
 )
 from regnal.replay.rendering.summary import URGENT_WARNINGS
 
@@ -34,13 +34,7 @@ FULL_SECTIONS = ("chain", "view", "episodes", "troubles")
 
 
 def build_postmortem(report: Story, *, is_full: bool) -> Outline:
-    title, when = heading(report)
-    return Outline(
-        title=title,
-        when=when,
-        verdict=f"{report.verdict.sentence}.",
-        sections=tuple(_build_sections(report, is_full=is_full)),
-    )
+    return add_heading(report, _build_sections(report, is_full=is_full))
 
 
 def _build_sections(report: Story, *, is_full: bool) -> Iterator[ReportSection]:

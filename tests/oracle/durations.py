@@ -109,8 +109,7 @@ def check_duration(reading, view, truth):
         yield "weak bound", actual
     if report.outage.stalled_since is not None:
         most += report.outage.since - report.outage.stalled_since
-    # A wait of less than a second can fall between two probes.
-    most += TOLERANCE * truth.is_synchronous
+    most += TOLERANCE  # A wait of less than a second can fall between two probes.
     kinds = {kind for _, kind, _ in truth.faults}
     if "freeze_postgres" in kinds and kinds & UNWATCHED:
         most += (

@@ -226,8 +226,13 @@ class Scenario:
         for name in self._standbys():
             if name != member:
                 self.lane(name, "replication", at + 0.5, "streaming")
-        standbys = frozenset(self._standbys()) - {member}
-        self.tracks[member].streaming.append((self.when(at + 0.5), standbys))
+                self.mark(
+                    member,
+                    at + 0.5,
+                    "confirmation_changed",
+                    standby=name,
+                    state="confirming",
+                )
         return self
 
     def restarts(self, member: MemberName, at: Seconds) -> Scenario:

@@ -3,7 +3,12 @@
 from collections.abc import Iterable
 
 from regnal.replay.explain.causes import CAUSES
-from regnal.replay.explain.clauses import QUALIFIERS, describe_caveats, join_clauses
+from regnal.replay.explain.clauses import (
+    QUALIFIERS,
+    describe_caveats,
+    describe_standby_wait,
+    join_clauses,
+)
 from regnal.replay.explain.data_loss import format_size
 from regnal.replay.explain.report import Author, Loss, Outage, Phase, Story
 from regnal.replay.explain.report_builder import OUTAGE_KINDS
@@ -80,10 +85,9 @@ def _render_code(cause: str) -> Markup:
 def _render_figures(report: Story) -> Iterable[Markup]:
     if report.outage is not None:
         yield _render_outage(report, report.outage)
-    elif report.source == "logs":
-        yield _render_figure(
-            "no writes for", "unknown", "the logs do not show it", is_text=True
-        )
+    elif report.source == "logs" or report.kind in ("commits_waited", "logins_failed"):
+        caption = f"the {report.source} do not show it"
+        yield _render_figure("no writes for", "unknown", caption, is_text=True)
     else:
         yield _render_figure("no writes for", "0 s", "writes were not interrupted")
     if report.loss is not None:
@@ -136,6 +140,7 @@ def _render_outage(report: Story, outage: Outage) -> Markup:
             " to ",
             end,
             describe_caveats(outage, report.former),
+            describe_standby_wait(outage),
         ),
     )
 

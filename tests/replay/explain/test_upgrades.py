@@ -50,13 +50,12 @@ def traces_of(case: str) -> dict[str, Trace]:
 def test_an_upgrade_is_a_notice_with_the_share_of_pg_upgrade() -> None:
     report = report_of(investigation("undone", "pg1", "pg3"), "latest~1")
     assert (report.verdict.cause, report.weight) == ("major_upgrade", "notice")
-    assert report.verdict.sentence.endswith("6.11 s, of which pg_upgrade took 4.38 s")
+    assert "6.11 s, of which pg_upgrade took 4.38 s;" in report.verdict.sentence
     assert (report.loss, report.advice) == (None, ())
     assert [one.code for one in report.phases] == [
         "shutdown",
         "upgrade",
         "startup",
-        "clients_back",
     ]
     assert "replica_lost" not in [one.kind for one in report.episodes]
     assert build_summary(report).sections[0].code == "phases"
