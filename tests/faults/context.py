@@ -25,6 +25,9 @@ class FaultContext:
     promoted_by_hand: DemoMember | None = None
     """The standby that this round's fault has made a second primary."""
 
+    at_risk_since: float | None = None
+    """The time since which the verdict must show this round's fault, even if clients commit."""
+
     @property
     def members(self) -> tuple[DemoMember, ...]:
         return self.lab.scenario.members
@@ -86,5 +89,8 @@ class InjectedFault:
     """Whether a member may need reinitializing afterwards because it cannot be rewound.
     """
 
-    is_risk: bool = False
-    """Whether the verdict must show the fault although the clients can commit."""
+    cuts_clients: bool = False
+    """Whether the clients lose their connection to a primary that keeps running."""
+
+    reported_as: str | None = None
+    """The kind of an incident that must last as long as the fault."""

@@ -9,6 +9,7 @@ import os
 import signal
 import time
 from collections.abc import Callable
+from dataclasses import replace
 
 import psycopg2
 
@@ -338,8 +339,8 @@ FAULTS: tuple[InjectedFault, ...] = (
     InjectedFault("hosts killed in turn", kill_hosts_in_turn, 28, LOST),
     InjectedFault("every tenth packet is lost", drop_some_packets, 25, ANY_CAUSE),
     InjectedFault("packets lost, host killed", drop_packets_and_kill_host, 28, LOST),
-    InjectedFault("leader parted from all", isolate_leader, 28, CUT),
-    InjectedFault("leader parted 4 s", isolate_leader, 4, ANY_CAUSE),
+    InjectedFault("leader parted from all", isolate_leader, 28, CUT, cuts_clients=True),
+    InjectedFault("leader parted 4 s", isolate_leader, 4, ANY_CAUSE, cuts_clients=True),
     InjectedFault("leader cut from DCS", cut_from_dcs, 28, CUT, EXTERNAL_DCS),
     InjectedFault("leader cut from members", cut_from_members, 25, ANY_CAUSE),
     InjectedFault("leader reached by clients only", cut_from_all_but_clients, 28, CUT),
@@ -352,7 +353,13 @@ FAULTS: tuple[InjectedFault, ...] = (
         "sync standby's postgres killed", kill_synchronous_standby, 8, ANY_CAUSE
     ),
     InjectedFault("sync standby stopped", stop_synchronous_standby, 8, ANY_CAUSE),
-    InjectedFault("sync changed, leader parted", isolate_leader_after_standby, 28, CUT),
+    InjectedFault(
+        "sync changed, leader parted",
+        isolate_leader_after_standby,
+        28,
+        CUT,
+        cuts_clients=True,
+    ),
     InjectedFault(
         "replica, then leader killed",
         kill_replica_then_leader,
@@ -416,7 +423,10 @@ FAULTS: tuple[InjectedFault, ...] = (
     *host_faults.FAULTS,
     *service_faults.FAULTS,
     successor_faults.successor_fault("successor killed", Lab.lose_host),
-    successor_faults.successor_fault("successor parted", Lab.isolate),
+    replace(
+        successor_faults.successor_fault("successor parted", Lab.isolate),
+        cuts_clients=True,
+    ),
     successor_faults.successor_fault("successor stopped", Lab.suspend_host),
     InjectedFault(
         "switchover, DCS stopped",

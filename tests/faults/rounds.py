@@ -65,9 +65,12 @@ from tests.faults.lab import (
 )
 from tests.faults.server_logs import read_writable_intervals
 from tests.faults.service_checkers import (
+    Limit,
     Mismatch,
+    Outage,
     ReportedOutage,
     check_health,
+    check_lasting_fault,
     check_reports,
     check_risk,
     check_second_primary,
@@ -214,15 +217,15 @@ class FaultRun:
         leader = self._lab.scenario.leader()
         one = FaultRound(len(self.rounds) + 1, fault.name, self._mode, leader.name)
         self.rounds.append(one)
-        self._context.promoted_by_hand = None
+        self._context.promoted_by_hand = self._context.at_risk_since = None
         with watching_status(self._lab.cluster) as samples:
-            lasted = Period(started, self._inject_and_recover(one, fault))
+            ended = self._inject_and_recover(one, fault)
         self._check(one, started, started_wall)
         if investigation := self._investigate(started_wall):
             self._check_journals(one, investigation, started_wall, fault.expected)
-            self._check_service(one, investigation, started, samples)
-            if fault.is_risk:
-                one.note(check_risk(lasted, samples))
+            self._check_service(one, fault, investigation, started, samples)
+            if (since := self._context.at_risk_since) is not None:
+                one.note(check_risk(Period(since, ended), samples))
         if self._keep_all or not one.passed:
             self._save_evidence(one, samples)
         return one
@@ -382,6 +385,7 @@ class FaultRun:
     def _check_service(
         self,
         one: FaultRound,
+        fault: InjectedFault,
         investigation: Investigation,
         started: float,
         samples: Sequence[StatusSample],
@@ -397,10 +401,21 @@ class FaultRun:
             if (report := _reported_outage(incident, offset))
             and report.period.until > started
         ]
-        has_gap = any(found.code in JOURNAL_GAPS for found in investigation.problems)
-        one.note(check_reports(outages, reports, has_stopped_journal=has_gap))
+        stalls = [
+            Outage(Period(told.began - offset, told.ended - offset), told.member)
+            for told in incidents
+            if told.kind == "stall"
+        ]
+        excuse: Limit | None = None
+        if any(found.code in JOURNAL_GAPS for found in investigation.problems):
+            excuse = "journal_stopped"
+        elif fault.cuts_clients and self._mode == "async":
+            excuse = "clients_cut_off"
+        one.note(check_reports(outages, reports, stalls=stalls, excuse=excuse))
         one.note(check_verdicts(outages, samples, self._lab.timings))
         one.note(check_health(history, samples))
+        if fault.reported_as is not None:
+            one.note(check_lasting_fault(fault.reported_as, fault.seconds, incidents))
         for interval in self._by_hand:
             if interval.since > started + offset:
                 one.note(check_second_primary(interval, incidents))

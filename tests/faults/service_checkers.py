@@ -27,9 +27,18 @@ BOUND_FACTOR = 2.0
 NOTICE_TIME = 5.0
 """Seconds after which the verdict and the health check must reflect a change."""
 
+LOSS_REPORT_TIME = 6.0
+"""Seconds beyond `loop_wait` that the members need for each lost host (docs/verdict.md)."""
+
 CONNECTION_LIMIT = ("too many clients", "remaining connection slots")
 
-Limit = Literal["leader_key_remains", "dcs_loss_unnoticed", "journal_stopped"]
+Limit = Literal[
+    "leader_key_remains",
+    "dcs_loss_unnoticed",
+    "stalled_daemon",
+    "clients_cut_off",
+    "journal_stopped",
+]
 """A documented reason why Regnal cannot know what the clients saw (docs/testing.md)."""
 
 
@@ -100,9 +109,14 @@ def check_reports(
     outages: Sequence[Outage],
     reports: Sequence[ReportedOutage],
     *,
-    has_stopped_journal: bool = False,
+    stalls: Sequence[Outage] = (),
+    excuse: Limit | None = None,
 ) -> Iterator[Mismatch]:
-    """Compare each group of overlapping outages and reports."""
+    """Compare each group of overlapping outages and reports.
+
+    `stalls` are the periods for which daemons are reported not to have run. `excuse` is a limit
+    that applies to the whole round.
+    """
     for seen, stated in _group_by_overlap(outages, reports):
         # A brief gap next to an outage may or may not be counted as part of it.
         most = sum(one.period.seconds for one in seen)
@@ -116,12 +130,23 @@ def check_reports(
             high = max(high, most * BOUND_FACTOR)
         if low <= seconds <= high:
             continue
-        # Without a journal, a report may be missing or loose, but must still be true.
-        is_true = accuracies <= ({"at_least"} if seconds < low else {"at_most"})
-        is_excused = has_stopped_journal and is_true
+        # A limit excuses a report that is missing or loose, but none that is false.
+        limit: Limit | None = None
+        if seconds < low and accuracies <= {"at_least"}:
+            stalled = sum(
+                max(0.0, one.period.overlap(stall.period))
+                for one in seen
+                for stall in stalls
+                if stall.server == one.server
+            )
+            limit = "stalled_daemon" if seconds + stalled >= low else excuse
+        elif (
+            seconds > high and accuracies == {"at_most"} and excuse == "journal_stopped"
+        ):
+            limit = excuse
         told = " ".join(one.sentence for one in stated) or "none"
         text = f"the clients' outage was {most:.1f} s, the reported one {seconds:.1f} s"
-        yield Mismatch(f"{text}: {told}", "journal_stopped" if is_excused else None)
+        yield Mismatch(f"{text}: {told}", limit)
 
 
 def _group_by_overlap(
@@ -139,6 +164,19 @@ def _group_by_overlap(
         else:
             groups[-1][1].append(one)
     return groups
+
+
+def check_lasting_fault(
+    kind: str, seconds: float, incidents: Iterable[IncidentTold]
+) -> Iterator[Mismatch]:
+    """Require an incident of this kind that lasts as long as the fault. Its repair adds to that."""
+    stated = max(
+        (one.ended - one.began for one in incidents if one.kind == kind), default=0
+    )
+    if stated < seconds - TOLERANCE:
+        yield Mismatch(
+            f"the fault lasted {seconds:g} s, and {kind} only {stated:.1f} s"
+        )
 
 
 def check_second_primary(
@@ -161,22 +199,25 @@ def check_verdicts(
     """Find the members that called the cluster safe well into an outage."""
     for (since, until), leader in outages:
         during = [one for one in samples if since < one.ended and one.began < until]
-        is_key_stale = any(_is_cut_off(one) for one in during if one.member == leader)
-        for member, safe in _safe_samples(during, Period(since + NOTICE_TIME, until)):
-            late = safe[-1].began - since
+        lost = {one.member for one in during if not one.primary}
+        lacks_dcs = any(
+            one.member == leader and "DCS_UNREACHABLE" in one.findings for one in during
+        )
+        # The clients notice the end of an outage a moment after the members.
+        certain = Period(since + NOTICE_TIME, until - TOLERANCE)
+        for member, safe in _safe_samples(during, certain):
             limit: Limit = "leader_key_remains"
-            allowed = timings.ttl + TOLERANCE
             if member == leader:
                 limit = "dcs_loss_unnoticed"
                 allowed = timings.loop_wait + timings.retry_timeout + TOLERANCE
-            yield Mismatch(
-                f"{member} called the cluster safe {late:.1f} s into an outage",
-                limit if is_key_stale and late < allowed else None,
-            )
-
-
-def _is_cut_off(sample: StatusSample) -> bool:
-    return not sample.primary or "DCS_UNREACHABLE" in sample.findings
+            elif lacks_dcs:
+                allowed = timings.ttl + TOLERANCE
+            else:
+                allowed = timings.loop_wait + LOSS_REPORT_TIME * len(lost) + NOTICE_TIME
+            late = safe[-1].began - since
+            is_excused = (lacks_dcs or leader in lost) and late < allowed
+            text = f"{member} called the cluster safe {late:.1f} s into an outage"
+            yield Mismatch(text, limit if is_excused else None)
 
 
 def check_risk(risk: Period, samples: Sequence[StatusSample]) -> Iterator[Mismatch]:

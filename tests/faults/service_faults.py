@@ -3,12 +3,16 @@
 import contextlib
 import os
 import subprocess
+import time
 from pathlib import Path
+
+import psycopg2
 
 from regnal.demo.cluster import DemoMember, member_pids
 from tests.faults.context import FaultContext, InjectedFault
 from tests.faults.lab import hold_for
-from tests.servers.connection_filler import filling_connections
+from tests.faults.service_checkers import CONNECTION_LIMIT
+from tests.servers.connection_filler import ROLE, filling_connections
 from tests.servers.variations import create_cpu_group
 
 STARVED_QUOTA, STARVED_PERIOD = 20_000, 500_000
@@ -39,6 +43,7 @@ def drop_replication(context: FaultContext) -> None:
     context.lab.hosts[leader.name].drop_incoming(
         f"ip saddr {{ {sources} }} tcp dport {leader.postgres_port}"
     )
+    context.at_risk_since = time.monotonic()
 
 
 def cut_standby_link(context: FaultContext) -> None:
@@ -46,6 +51,7 @@ def cut_standby_link(context: FaultContext) -> None:
     standby = context.synchronous_standby() or context.replicas()[0]
     hosts = context.lab.hosts
     context.lab.network.cut(hosts[context.leader().name], hosts[standby.name])
+    context.at_risk_since = time.monotonic()
 
 
 def promote_standby(context: FaultContext) -> None:
@@ -57,6 +63,7 @@ def fill_journals_and_kill_host(context: FaultContext) -> None:
     leader = context.leader()
     for member in context.members:
         context.disks.fill_journal(member)
+    context.at_risk_since = time.monotonic()
     hold_for(JOURNAL_FILL_TIME)
     context.lab.lose_host(leader)
 
@@ -66,6 +73,16 @@ def fill_connections(context: FaultContext) -> None:
     context.cleanups.append(stack.close)
     dsn = context.lab.cluster.connection_string_to(context.leader())
     stack.enter_context(filling_connections(dsn))
+    context.lab.scenario.wait("a refused login", lambda: _is_full(dsn))
+    context.at_risk_since = time.monotonic()
+
+
+def _is_full(dsn: str) -> bool:
+    try:
+        psycopg2.connect(f"{dsn} user={ROLE} password={ROLE}").close()
+    except psycopg2.OperationalError as error:
+        return any(text in str(error) for text in CONNECTION_LIMIT)
+    return False
 
 
 def starve_hosts(context: FaultContext) -> None:
@@ -108,19 +125,23 @@ FAULTS: tuple[InjectedFault, ...] = (
         "data directory given away", give_away_data_directory, 20, _ANY_CAUSE
     ),
     InjectedFault(
-        "replication dropped", drop_replication, 25, _ANY_CAUSE, is_risk=True
+        "replication dropped",
+        drop_replication,
+        25,
+        _ANY_CAUSE,
+        reported_as="replica_lost",
     ),
-    InjectedFault("standby's link cut", cut_standby_link, 25, _ANY_CAUSE, is_risk=True),
+    InjectedFault(
+        "standby's link cut",
+        cut_standby_link,
+        25,
+        _ANY_CAUSE,
+        reported_as="replica_lost",
+    ),
     InjectedFault("standby promoted by hand", promote_standby, 10, _ANY_CAUSE),
     InjectedFault(
-        "journals full, host killed",
-        fill_journals_and_kill_host,
-        28,
-        _ANY_CAUSE,
-        is_risk=True,
+        "journals full, host killed", fill_journals_and_kill_host, 28, _ANY_CAUSE
     ),
-    InjectedFault(
-        "too many connections", fill_connections, 15, _ANY_CAUSE, is_risk=True
-    ),
+    InjectedFault("too many connections", fill_connections, 15, _ANY_CAUSE),
     InjectedFault("hosts starved", starve_hosts, 30, _ANY_CAUSE),
 )

@@ -10,6 +10,7 @@ from tests.faults.service_checkers import (
     Outage,
     ReportedOutage,
     check_health,
+    check_lasting_fault,
     check_reports,
     check_risk,
     check_second_primary,
@@ -109,8 +110,20 @@ def test_brief_gaps_need_no_report():
     ],
 )
 def test_stopped_journal_excuses_no_false_report(reports, limit):
-    found = check_reports([OUTAGE], reports, has_stopped_journal=True)
+    found = check_reports([OUTAGE], reports, excuse="journal_stopped")
     assert limits_of(found) == [limit]
+
+
+@pytest.mark.parametrize(
+    ("stall", "limit"),
+    [
+        (Outage(Period(101, 150), "pg1"), "stalled_daemon"),
+        (Outage(Period(110, 150), "pg1"), "fails"),
+        (Outage(Period(100, 150), "pg2"), "fails"),
+    ],
+)
+def test_only_a_stall_of_the_primarys_daemon_excuses_a_missing_report(stall, limit):
+    assert limits_of(check_reports([OUTAGE], [], stalls=[stall])) == [limit]
 
 
 @pytest.mark.parametrize(
@@ -126,7 +139,8 @@ def test_stopped_journal_excuses_no_false_report(reports, limit):
             sample("pg1", 110, findings=("DCS_UNREACHABLE",)),
             ["leader_key_remains"],
         ),
-        ("pg2", 126, sample("pg1", 110, 0), ["fails"]),
+        ("pg2", 114, sample("pg1", 110, 0), ["fails"]),
+        ("pg2", 123, sample("pg1", 110, findings=("DCS_UNREACHABLE",)), ["fails"]),
         ("pg1", 106, sample("pg1", 110, 200), ["fails"]),
         ("pg1", 106, sample("pg1", 110, 0), ["dcs_loss_unnoticed"]),
         ("pg1", 110, sample("pg1", 112, 0), ["fails"]),
@@ -169,3 +183,12 @@ def test_second_primary_is_reported_for_its_logged_time(stated, passes):
     ]
     found = check_second_primary(WritableInterval("pg2", 0, 2), incidents)
     assert any(found) != passes
+
+
+@pytest.mark.parametrize(
+    ("kind", "stated", "passes"),
+    [("replica_lost", 79, True), ("replica_lost", 21, False), ("stall", 80, False)],
+)
+def test_incident_lasts_as_long_as_its_fault(kind, stated, passes):
+    incident = SimpleNamespace(kind=kind, began=0, ended=stated)
+    assert any(check_lasting_fault("replica_lost", 80, [incident])) != passes
