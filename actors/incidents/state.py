@@ -172,7 +172,7 @@ class Incidents(Facts):
     """Time since which `blocks_commits` has been true, or None if it is false.
 
     The actor does not handle every poll of PostgreSQL. It notices a change in the next DCS
-    snapshot, which follows at once because the member publishes that commits are blocked.
+    snapshot, which follows at once because the member publishes its standby names.
     """
 
     unblocked_at: Instant | None = None
