@@ -13,7 +13,7 @@ from regnal.bridges.http.member_client import (
     endpoint_url,
 )
 from regnal.bridges.http.options import ClientOptions, UnusableOptions
-from regnal.bridges.http.status_document import parse_status
+from regnal.bridges.http.status_document import parse_identity, parse_status
 from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.cluster import MemberView
 from regnal.messages.contacts import ContactFailure, UnreachableMember
@@ -26,7 +26,8 @@ CREDENTIALS_INTERVAL: Seconds = 300.0
 
 MAX_ERROR_LENGTH = 200
 
-_TLS_ERRORS = (ssl.SSLError, UnusableOptions)
+_TLS_ERRORS = (ssl.SSLError, UnusableOptions, EOFError, ConnectionResetError)
+"""A server that rejects a client certificate may only close the connection."""
 
 
 class MemberContacts:
@@ -89,11 +90,15 @@ class MemberContacts:
             accepted_at = self._accepted_at.get(member.name, -inf)
             if not member.runs_regnal or now < accepted_at + CREDENTIALS_INTERVAL:
                 return None
+            if parse_identity(response.body)[1] is None:
+                return "address", "another program responds at its address"
             # This protected request does nothing. Patroni has no such request.
             protected = endpoint_url(url, "candidates")
             status = (await self._client.call("HEAD", protected, timeout)).status
         except MemberRequestFailed as error:
-            is_tls = isinstance(error.__cause__, _TLS_ERRORS)
+            is_tls = url.startswith("https:") and isinstance(
+                error.__cause__, _TLS_ERRORS
+            )
             return "certificate" if is_tls else "silent", str(error)
         except ValueError as error:
             return "address", str(error)

@@ -12,8 +12,8 @@ _REMEDIES: dict[ContactFailure, str] = {
     "silent": "check its host, its daemon and the network; elections need its REST API",
     "address": "set its restapi.connect_address to an address that leads only to it, "
     "and reload; elections need its REST API",
-    "certificate": "check the certificates in restapi and ctl on both sides; elections need "
-    "its REST API",
+    "certificate": "check its daemon, and the certificates in restapi and ctl on both sides; "
+    "elections need its REST API",
     "password": "give all members the same restapi.authentication; failsafe mode and "
     "regnalctl need it",
 }

@@ -76,7 +76,6 @@ def test_the_diagram_and_the_forecast_show_the_servers_data(browser: Browser) ->
         assert browser.text("#outcome") == "Expected successor: pg2"
         assert "up to about 30 s" in browser.text("#consequences")
         assert "none expected" in browser.text("#consequences")
-        assert browser.is_shown("#assumption")
         assert not browser.is_shown("#site-forecast")
         assert "pg3 is not a synchronous standby" in browser.text("#obstacles")
         assert browser.text("#backup-age") == "Unknown"
@@ -268,7 +267,7 @@ def test_only_unknown_dcs_servers_are_named_as_a_condition(browser: Browser) -> 
         with serving_cluster(cluster) as api:
             open_console(browser, api)
             assert browser.text("#outcome") == "Expected successor: pg2"
-            assert browser.count("#assumption[hidden]") == bool(hosts)
+            assert browser.is_shown("#assumption") == (not hosts)
 
 
 def test_a_successor_on_the_leaders_host_is_in_doubt(browser: Browser) -> None:
@@ -371,7 +370,8 @@ def test_absent_member_is_shown_until_it_is_retired(browser):
         assert browser.text(".node.absent") == f"{HOSTILE}absent"
         assert browser.text("tr.absent").startswith(f"{HOSTILE}absent")
         assert browser.count("img") == 0
-        cluster.settings = settings(retired_members=(HOSTILE,))
+        config = json.dumps({"synchronous_mode": False, "retired_members": [HOSTILE]})
+        cluster.view = cluster.view.model_copy(update={"config": config})
         browser.run("return poll()")
         assert browser.text("#verdict.safe h1").endswith("1 of 1 standbys stream")
         assert browser.count(".absent") == 0

@@ -110,7 +110,7 @@ class FixedCluster:
             update: dict[str, Any] = {}
             if self.unresponsive and one.name not in self.unresponsive:
                 update["unreachable"] = unreachable(*sorted(self.unresponsive))
-            if self.dcs_hosts and one.name == self.view.leader_name:
+            if self.dcs_hosts and one.name == (self.view.leader_name or "pg1"):
                 update["dcs_servers"] = etcd_on(self.dcs_hosts, self.dcs_down)
             return one.model_copy(update=update)
 

@@ -93,6 +93,7 @@ def test_everything_works_with_a_password(guarded: EtcdCluster, scope: str) -> N
     dcs.connect(deadline_in())
     with BackgroundWatch(dcs) as watching:
         assert dcs.touch_member("ours", "{}", TTL, deadline_in()).written
+        assert dcs.check_servers(TTL).keeps_majority()
         assert dcs.acquire_leader("ours", TTL, deadline_in()).granted
         assert dcs.renew_leader("ours", TTL, deadline_in()).granted
         watching.until(lambda view: view.leader_name == "ours")
@@ -239,6 +240,7 @@ def test_everything_works_over_tls(
     dcs.connect(deadline_in(10.0))
     with BackgroundWatch(dcs) as watching:
         assert dcs.touch_member("ours", "{}", TTL, deadline_in()).written
+        assert dcs.check_servers(TTL).keeps_majority()
         assert dcs.acquire_leader("ours", TTL, deadline_in()).granted
         watching.until(lambda view: view.leader_name == "ours")
         dcs.release_leader("ours", None, deadline_in())

@@ -43,6 +43,14 @@ def write_configuration(directory: Path, dcs: str, timeout: int, **more: Any) ->
     return str(file)
 
 
+def test_file_that_cannot_be_read_ends_only_its_check(tmp_path: Path) -> None:
+    def check() -> Iterator[DoctorFinding]:
+        yield DoctorFinding("note", "disk", tmp_path.read_text(), "do")
+
+    (finding,) = within_time_limit("disk", check())
+    assert (finding.severity, str(tmp_path) in finding.text) == ("critical", True)
+
+
 def test_check_that_hangs_is_reported_after_what_it_has_found() -> None:
     first, release = DoctorFinding("note", "disk", "so", "do"), threading.Event()
 
