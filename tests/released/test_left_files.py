@@ -19,6 +19,9 @@ from regnal.journal.reader import JournalRecord
 from tests.released.leave_files import MEMBER, REPORTER
 
 ELECTED = "regnal.leader.elected.v1"
+LEADER_ONLY = ("regnal.slot.", "regnal.synchronous_standbys.")
+"""The events that releases up to 0.4.0 also published for a standby."""
+
 TESTS = Path(__file__).parents[1]
 RELEASES = sorted(
     path.parent.name for path in (TESTS / "data" / "released").glob("*/files")
@@ -54,7 +57,8 @@ def test_publishing_resumes_at_the_saved_position(journal: Path) -> None:
     outbox.close()
     assert all(isinstance(item, JournalRecord) for item in items)
     events = [event.type for item in items for event in reader.read(item)]
-    expected = json.loads((journal / "events.json").read_text())
+    released = json.loads((journal / "events.json").read_text())
+    expected = [kind for kind in released if not kind.startswith(LEADER_ONLY)]
     assert expected
     # In a handover, the election is now published when the successor acquires the key.
     published = [kind for kind in events if kind in expected]

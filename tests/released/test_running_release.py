@@ -25,7 +25,7 @@ pytestmark = pytest.mark.heavy
 JOURNALS = ROOT / "tests" / "journals" / "38cfe64" / "switchover_rest.tar.gz"
 
 PROGRAM = """
-import io, json, sys, tarfile
+import io, json, re, sys, tarfile
 from pathlib import Path
 
 import regnal.cli.daemon, regnal.runtime.observer
@@ -47,6 +47,8 @@ def events(*names):
     stream = b"".join(_encode_frames(source.events(EventQuery(0, None, False, names, ()))))
     lines = [line for line in stream.decode().split("\\n") if line.startswith(("id", "event"))]
     frames = list(zip(lines[::2], lines[1::2]))
+    # The release also reports these for a standby.
+    frames = [one for one in frames if not re.search(r"\\.(slot|synchronous_standbys)\\.", one[1])]
     # In a handover, the current code derives the election from a later record.
     elections = [kind for _, kind in frames if "leader.elected" in kind]
     return [frame for frame in frames if frame[1] not in elections] + elections
