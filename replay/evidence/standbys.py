@@ -4,12 +4,12 @@ rebuilds.
 
 from collections.abc import Iterator, Sequence
 
+from regnal.messages.application_name import sender_key
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.dcs_changes import MemberJoined, MemberLeft
 from regnal.messages.diverged_wal import DivergedWalKept
-from regnal.messages.frozen import replace
 from regnal.messages.postgres import PostgresCloned, PostgresRewound, PostmasterExited
-from regnal.replay.evidence.confirmations import find_unconfirmed_spans
+from regnal.messages.service import ConfirmationChanged
 from regnal.replay.evidence.coverage import MAX_QUIET_TIME
 from regnal.replay.evidence.decoding import BackendCrashed
 from regnal.replay.evidence.evidence import Evidence, MemberEvent, StateSpan, Timestamp
@@ -120,61 +120,62 @@ def _find_interruptions(evidence: Evidence, member: MemberName) -> list[StateSpa
     A silence that only the primary saw is left to other incidents if either member failed.
     """
     own = [s for s in evidence.spans_of(member, "replication") if s.state == "ended"]
-    found = []
-    for span in find_unconfirmed_spans(evidence, member):
+    for span in _find_exits(evidence, member):
+        if not any(
+            one.since - MERGE_WINDOW <= span.since <= get_span_end(evidence, one)
+            for one in own
+        ):
+            own.append(span)
+    for span in _find_unconfirmed(evidence, member):
         primary, since, end = span.member, span.since, get_span_end(evidence, span)
-        seen = end if span.until else max(since, end - MAX_QUIET_TIME)
+        seen = max(since, end - MAX_QUIET_TIME)
         roles = evidence.overlapping(primary, "postgres", "primary", since, since)
-        if find_last_record(evidence, primary, since) < seen or not any(
-            get_span_end(evidence, role) >= seen for role in roles
+        if find_last_record(evidence, primary, since) < seen or all(
+            get_span_end(evidence, role) < end for role in roles
         ):
             continue
         left = evidence.between(since, end, MemberLeft)
-        is_up = find_last_record(evidence, member, since) >= seen or not (
+        is_up = find_last_record(evidence, member, since) > seen or not (
             member in evidence.runs or any(one.content.member == member for one in left)
         )
-        same = [one for one in own if since - MERGE_WINDOW <= one.since <= end]
-        own = [one for one in own if one not in same]
-        if same:
-            found.append(
-                same[0]._replace(since=min(since, same[0].since), until=span.until)
+        # A standby takes itself for streaming until `wal_receiver_timeout`.
+        if same := next(
+            (s for s in own if since - MERGE_WINDOW <= s.since <= end), None
+        ):
+            until = min(filter(None, (same.until, span.until)), default=None)
+            own[own.index(same)] = same._replace(
+                since=min(since, same.since), until=until
             )
         elif span.state == "silent" and is_up:
-            found.append(span._replace(member=member))
-    return [*own, *found]
+            own.append(span._replace(member=member))
+    return own
 
 
-def find_standby_exits(
-    evidence: Evidence, terms: Sequence[LeadershipTerm]
-) -> Iterator[MinorIncident]:
-    """Yield the unexpected standby exits that `find_lost_replicas` does not cover, however
-    brief.
-    """
-    reported = list(find_lost_replicas(evidence, terms))
-    for ended in _find_failures(evidence, evidence.start, evidence.end):
-        name, timestamp = ended.member, ended.timestamp
-        was = evidence.state(name, "postgres", timestamp - JUST_BEFORE)
-        if was != "standby":
+def _find_unconfirmed(evidence: Evidence, standby: MemberName) -> Iterator[StateSpan]:
+    """Yield the periods in which a primary, their `member`, recorded no confirmations."""
+    span = None
+    for event in evidence.between(evidence.start, evidence.end, ConfirmationChanged):
+        state, at = event.content.state, event.timestamp - event.content.first_seen_ago
+        if event.content.standby != sender_key(standby) or state == "unknown":
             continue
-        if any(
-            name in one.members and one.started - MERGE_WINDOW <= timestamp <= one.ended
-            for one in reported
-        ):
-            continue
-        resumed = next(
-            (
-                span.since
-                for span in evidence.spans_of(name, "replication")
-                if span.state == "streaming" and span.since > timestamp
-            ),
-            None,
-        )
-        until = evidence.end if resumed is None else resumed
-        length = describe_length(until - timestamp, is_over=resumed is not None)
-        what = "did not stream for" if resumed is None else "streamed again after"
-        text = f"{name}, a standby, {what} {length}"
-        minor_incident = build_minor_incident(ended, "replica_lost", "degraded", text)
-        yield replace(minor_incident, ended=until)
+        if span and state == "confirming":
+            yield span._replace(until=at)
+            span = None
+        elif not span and state != "confirming":
+            span = StateSpan(event.member, "replication", state, at, None, event.record)
+    if span:
+        yield span
+
+
+def _find_exits(evidence: Evidence, member: MemberName) -> Iterator[StateSpan]:
+    """Yield the period from each unexpected exit of a standby until it streamed again."""
+    spans = evidence.spans_of(member, "replication")
+    for event in _find_failures(evidence, evidence.start, evidence.end, member):
+        at = event.timestamp
+        if evidence.state(member, "postgres", at - JUST_BEFORE) == "standby":
+            later = (s.since for s in spans if s.state == "streaming" and s.since > at)
+            until = next(later, None)
+            yield StateSpan(member, "replication", "ended", at, until, event.record)
 
 
 JUST_BEFORE: Seconds = 0.1

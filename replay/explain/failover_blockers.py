@@ -114,7 +114,12 @@ def _find_manual_failover(context: OutageContext) -> CauseFinding | None:
     ):
         return None
     shown_by = () if request_event is None else (request_event,)
-    return CauseFinding("manual_failover", {"member": context.member}, shown_by)
+    found = CauseFinding("manual_failover", {"member": context.member}, shown_by)
+    return (
+        replace(found, headline="a switchover was requested")
+        if request.leader
+        else found
+    )
 
 
 def _find_pause(context: OutageContext) -> Iterator[CauseFinding]:

@@ -1,10 +1,15 @@
 """The cause rules for a leader of which only the other members' observations exist.
 
-`cause_rules.CAUSE_RULES` gives their order. Their causes are always `probable`.
+`cause_rules.CAUSE_RULES` gives their order. Their causes are at most `probable`.
 """
 
 from regnal.messages.frozen import replace
-from regnal.replay.explain.conclusions import CUT_OFF, MANUAL_STOP, suggests
+from regnal.replay.explain.conclusions import (
+    CUT_OFF,
+    MANUAL_STOP,
+    shows_partly,
+    suggests,
+)
 from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.explain.symptoms import OutsideView
 
@@ -34,13 +39,13 @@ def its_daemon_was_reached(seen: OutsideView) -> CauseFinding | None:
             )
         others = ("postgres_frozen", "daemon_stalled", MANUAL_STOP)
         return suggests(seen, "start_failed_after_crash", *others, detail=detail)
-    causes: tuple[str, ...] = (CUT_OFF, "switchover", "postgres_crashed")
-    if seen.claims_to_be_primary:
-        causes = ("daemon_stalled", CUT_OFF)
-    elif seen.has_lease_expired:
-        causes = (CUT_OFF, "daemon_stalled", "dcs_slow", "host_lost")
     detail = "its daemon responded when the leader key was free"
-    return suggests(seen, *causes, detail=detail)
+    if seen.claims_to_be_primary:
+        return suggests(seen, "daemon_stalled", CUT_OFF, detail=detail)
+    if seen.has_lease_expired:
+        others = ("daemon_stalled", "dcs_slow", "host_lost")
+        return suggests(seen, CUT_OFF, *others, detail=detail)
+    return shows_partly(seen, "unknown", CUT_OFF, "switchover", "postgres_crashed")
 
 
 def others_lost_the_store(seen: OutsideView) -> CauseFinding | None:

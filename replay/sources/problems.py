@@ -5,7 +5,6 @@ the problems in the same way. Each has a code and a subject for programs, and a 
 for users.
 """
 
-from collections.abc import Mapping
 from typing import Literal, TypeAlias
 
 from regnal.bridges.error_text import without_errno
@@ -31,28 +30,7 @@ ProblemCode: TypeAlias = Literal[
     "log_damaged",
     "member_missing",
 ]
-
-PROBLEMS: Mapping[ProblemCode, str] = {
-    "place_unusable": "A source does not exist or cannot be read.",
-    "no_journal": "A source contains no journal.",
-    "bundle_refused": "A file is not a bundle, or is unsafe to unpack.",
-    "bundle_flawed": "A bundle was modified or damaged; the intact part is used.",
-    "bundle_says": "A problem was recorded when the bundle was created.",
-    "member_unreachable": "The REST API of a member did not respond.",
-    "member_refused": "The REST API of a member responded, but did not send a journal.",
-    "answer_cut_off": "A journal arrived incomplete; the received part is used.",
-    "stream_unusable": "A NATS server or its stream cannot be read.",
-    "stream_rubbish": "Some messages in a stream are not journal records and are ignored.",
-    "other_cluster": "A journal belongs to another cluster and is ignored.",
-    "other_group": "The journals of other Citus groups are ignored.",
-    "journal_mixed": "One directory contains segments of several members.",
-    "journal_joined": "A member's journal was found in several sources and is merged.",
-    "journal_conflict": "A member has two unrelated journals; only `explain` uses the older one.",
-    "journal_damaged": "Records of a journal are damaged or missing.",
-    "log_damaged": "A log is damaged or truncated; the part before the damage is used.",
-    "member_missing": "A member is mentioned, but its journal is missing.",
-}
-"""Descriptions of all problem codes, in the order in which the problems can occur."""
+"""The codes in the order in which the problems can occur. docs/explain.md describes them."""
 
 
 @frozen

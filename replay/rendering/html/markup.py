@@ -33,8 +33,6 @@ _INVISIBLE = (
 UTF-8.
 """
 
-INVISIBLE = re.compile(f"[{_INVISIBLE}]")
-
 UNSAFE = re.compile(f"[&<>\"'{_INVISIBLE}]")
 
 
@@ -50,11 +48,6 @@ def tag(name: str, /, *content: Content, **attributes: Attribute) -> Markup:
 def join(*content: Content) -> Markup:
     """Concatenate content into one `Markup`, escaping plain strings."""
     return Markup("".join(map(_to_markup, content)))
-
-
-def reveal_invisible(text: str) -> str:
-    """Replace invisible characters with their code points, so that they cannot mislead."""
-    return INVISIBLE.sub(_format_code_point, text)
 
 
 def _format_code_point(found: re.Match[str]) -> str:

@@ -1,8 +1,11 @@
 """A report says which part of the events its journals lack, and claims nothing about it."""
 
+from contextlib import contextmanager
+
 import pytest
 
 from regnal.journal.bundle_extract import unpack_bundle
+from regnal.journal.entries import DroppedRecords, StateUpdate, StepEntry
 from regnal.journal.http_source import ServedJournal
 from regnal.journal.stop_marker import mark_stopped
 from regnal.replay.explain.investigation import Investigation, NoSuchIncident
@@ -29,6 +32,23 @@ def stop_journals(world, directory, names=NAMES):
     for name in names:
         world.recorders[name].close()
         mark_stopped(directory / name)
+
+
+@contextmanager
+def dropping_records(recorder):
+    """Keep only the actors' states, as a writer with a full buffer does."""
+    appender, dropped = recorder._appender, DroppedRecords()
+
+    def drop(entry):
+        if isinstance(entry, StateUpdate):
+            dropped.checkpoints.update(entry.checkpoints)
+        elif isinstance(entry, StepEntry):
+            dropped.checkpoints[entry.actor] = entry.checkpoint
+
+    recorder._write = drop
+    yield
+    del recorder._write
+    appender.record_gap("the buffer was full", dropped.checkpoints, lost=9, first="")
 
 
 def investigate(world, directory):
@@ -76,13 +96,10 @@ def test_records_lost_with_a_daemon_are_a_gap_and_no_crash(world, tmp_path):
 def test_failover_within_a_gap_is_reported_from_the_other_journals(world, tmp_path):
     leader = primary_of(world)
     successor = others(world, leader)[0]
-    recorder = world.recorders[successor]
-    appender, recorder._appender = recorder._appender, None
-    world.run(20)
-    world.request_switchover(leader, successor)
-    world.run(40)
-    appender.record_gap("the buffer was full", {}, lost=9, first="", last="")
-    recorder._appender = appender
+    with dropping_records(world.recorders[successor]):
+        world.run(20)
+        world.request_switchover(leader, successor)
+        world.run(40)
     world.run(20)
     found = investigate(world, tmp_path)
     (change,) = (one for one in found.incidents if one.outage)

@@ -6,6 +6,7 @@ import json
 import re
 from base64 import b64encode
 from hashlib import sha256
+from html import unescape
 
 import pytest
 from hypothesis import given
@@ -13,7 +14,7 @@ from hypothesis import strategies as st
 
 from regnal.replay.explain.report import Story
 from regnal.replay.rendering.html.chart import format_tick
-from regnal.replay.rendering.html.markup import reveal_invisible, tag
+from regnal.replay.rendering.html.markup import join, tag
 from regnal.replay.rendering.html.page import render_html
 from regnal.replay.rendering.html.points import build_points
 from regnal.replay.rendering.html.values import (
@@ -242,7 +243,7 @@ def test_no_text_of_a_journal_becomes_markup(text: str) -> None:
 @pytest.mark.parametrize("text", ATTACKS)
 def test_journal_text_is_displayed_literally(text: str) -> None:
     document = page(hostile_report(text))
-    assert reveal_invisible(text) in document.one("p", class_="lead").text
+    assert unescape(join(text)) in document.one("p", class_="lead").text
     data = document.one("script", id="report").text
     assert "<" not in data
     assert "\u2028" not in data
@@ -260,8 +261,8 @@ def test_member_name_is_quoted_in_suggested_commands() -> None:
 
 
 def test_invisible_characters_are_shown_as_code_points() -> None:
-    assert reveal_invisible("a\u202eb\x00") == "a⟨U+202E⟩b⟨U+0000⟩"
-    assert reveal_invisible("ä\n\t→ 漢") == "ä\n\t→ 漢"
+    assert join("a\u202eb\x00") == "a⟨U+202E⟩b⟨U+0000⟩"
+    assert join("ä\n\t→ 漢") == "ä\n\t→ 漢"
 
 
 def test_attributes_are_omitted_bare_or_escaped() -> None:

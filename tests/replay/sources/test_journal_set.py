@@ -4,6 +4,7 @@ import os
 import shutil
 import tempfile
 from pathlib import Path
+from typing import get_args
 
 import pytest
 from hypothesis import given
@@ -15,7 +16,7 @@ from regnal.journal.reader import JournalRecord, JournalWindow, scan
 from regnal.journal.segment_input import segment_start_time
 from regnal.journal.verification import verify
 from regnal.replay.sources.journal_set import describe_damage, open_journals
-from regnal.replay.sources.problems import PROBLEMS
+from regnal.replay.sources.problems import ProblemCode
 from tests.examples import examples
 from tests.journal.builders import damages, records
 from tests.journal.corruption import (
@@ -342,8 +343,8 @@ def test_only_the_requested_time_range_is_read(tmp_path: Path) -> None:
 
 def test_every_problem_code_is_documented() -> None:
     text = Path("docs/explain.md").read_text()
-    for code, meaning in PROBLEMS.items():
-        assert f"| `{code}` | {meaning} |" in text
+    for code in get_args(ProblemCode):
+        assert f"| `{code}` | " in text
 
 
 def test_temporary_files_are_removed_after_an_exception(tmp_path: Path) -> None:
