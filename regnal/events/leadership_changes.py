@@ -111,7 +111,7 @@ def _is_left_to_others(
 ) -> bool:
     """Return True if this member must not report the start of a failover.
 
-    A member that was away finds the failover complete, and cannot tell how it went. The other
+    A member that was down finds the failover complete, and cannot tell how it went. The other
     members decide whether a change that was requested of a failing leader counts as planned.
     """
     view = memory.facts.cluster
