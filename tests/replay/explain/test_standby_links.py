@@ -1,4 +1,4 @@
-"""A report takes the time without replication from the leader, and blames nobody unproven."""
+"""The leader dates a loss of replication, and a report blames no member without proof."""
 
 import pytest
 
