@@ -482,6 +482,7 @@ SENTENCES = {
         "{directory} must be empty for a clone, but is not; if no server uses its files, "
         "move them aside (docs/operate.md#move-a-data-directory-aside)"
     ),
+    "DATA_DIRECTORY_UNREADABLE": "the data directory cannot be read; restore its owner and permissions, or check its volume",
     "DATA_DIRECTORY_GONE": "the data directory no longer exists",
     "DATA_DIRECTORY_IN_USE": "PostgreSQL (pid {pid}) is running in {directory}",
     "VERSION_UNKNOWN": "could not determine the PostgreSQL version of {directory}",

@@ -75,6 +75,9 @@ def find_problem(own: MemberStatus) -> Reason | None:
         return commits
     if own.obstacle == "no_response":
         return login_failure or because("PROBE_UNANSWERED")
+    is_unreadable = own.postgres and own.postgres.data_directory == "unreadable"
+    if is_unreadable and own.phase in ("absent", "stopped"):
+        return because("DATA_DIRECTORY_UNREADABLE")
     if own.phase == "absent" and _has_invalid_data(own):
         return because("DATA_DIRECTORY_INVALID", directory="the data directory")
     return (

@@ -114,6 +114,12 @@ def test_member_that_stepped_down_publishes_original_failure():
     assert describe_problem(own) == str(failed.reason)
 
 
+def test_a_stopped_member_says_that_its_data_directory_is_unreadable() -> None:
+    unreadable = primary(process="absent", data_directory="unreadable")
+    own = after(configured(), unreadable, phase("stopped"))
+    assert describe_problem(own) == str(because("DATA_DIRECTORY_UNREADABLE"))
+
+
 def test_an_intent_that_a_request_interrupted_is_no_trouble() -> None:
     reason = because("IN_PROGRESS", action="reinitialize_member")
     interrupted = IntentFailed(intent="follow_leader", reason=reason)
