@@ -265,7 +265,7 @@ def format_event(event: CloudEvent) -> str:
     details = " ".join(format_values(event.data, event.subject))
     if event.reporter != event.subject:
         details += styled(f"  (reported by {event.reporter})", dim=True)
-    padded = styled(f"{name:<28}", fg=_COLORS.get(severity_of(name)))
+    padded = styled(f"{name:<30}", fg=_COLORS.get(severity_of(name)))
     subject = event.subject
     if event.citusgroup is not None:
         subject = f"{event.citusgroup}/{subject}"
