@@ -107,7 +107,7 @@ class ConfigurationSource:
         An unusable copy is ignored with a warning, because the DCS is authoritative.
         """
         local = self._local_source.read()
-        self._is_new = local.may_bootstrap and not is_initialized(_data_dir(local))
+        self._is_new = local.may_bootstrap and _lacks_data(_data_dir(local))
         copy, warnings = _read_dynamic_copy(_data_dir(local))
         try:
             effective = self._build(local, copy)
@@ -234,6 +234,13 @@ class ConfigurationSource:
 
 def _data_dir(local: LocalConfiguration) -> Path:
     return Path(local.document["postgresql"]["data_dir"])
+
+
+def _lacks_data(data_dir: Path) -> bool:
+    try:
+        return not is_initialized(data_dir)
+    except OSError:  # An unreadable directory may hold an existing cluster.
+        return False
 
 
 def _read_dynamic_copy(data_dir: Path) -> tuple[str | None, tuple[str, ...]]:
