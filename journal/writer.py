@@ -56,6 +56,9 @@ from regnal.messages.envelope import Envelope, HybridTime, PartName
 
 logger = logging.getLogger(__name__)
 
+MIN_FREE_BYTES: Bytes = 256 * 1024
+"""Free space at which a volume no longer counts as full."""
+
 _MISCONFIGURATION_ERRNOS = {
     errno.EACCES,
     errno.EPERM,
@@ -148,6 +151,11 @@ class JournalWriter:
         self._submitted_bytes: Bytes = 0
         self._operation = DiskOperation()
         self._disk_error: str | None = None
+        self._reported_error: str | None = None
+        """The last `disk_error`, until the volume has space again. On a full volume, writes into
+        preallocated space still succeed between the errors.
+        """
+
         self._is_marked = is_marked_stopped(directory)
         self._notify: Callable[[], None] = lambda: None
         self._written = threading.Condition()
@@ -176,7 +184,7 @@ class JournalWriter:
     @property
     def failure(self) -> str | None:
         """The reason why the journal cannot be written, or None if it can."""
-        return "the disk does not respond" if self._is_stuck else self._disk_error
+        return "the disk does not respond" if self._is_stuck else self._reported_error
 
     def is_stopped(self) -> bool:
         """Return True if the files lack the latest records because of `failure`."""
@@ -420,7 +428,7 @@ class JournalWriter:
         return items, False
 
     def _sleep_interval(self) -> Seconds:
-        if self._disk_error is not None:
+        if self._reported_error is not None:
             return self._options.retry_seconds
         due = self._appender.next_due() - self._clocks.boot()
         return min(max(due, 0.001), _MAXIMUM_SLEEP)
@@ -455,7 +463,8 @@ class JournalWriter:
             # Only the constructor calls this before the thread runs.
             if self._is_required and not self._thread.is_alive():
                 _raise_if_misconfigured(error)
-            is_new, self._disk_error = self._disk_error is None, str(error)
+            is_new = self._reported_error is None
+            self._disk_error = self._reported_error = str(error)
             self._mark(is_stopped=self._appender.has_unwritten)
             if is_new:
                 logger.error(
@@ -469,9 +478,10 @@ class JournalWriter:
         with self._lock:
             self._buffered -= self._submitted_bytes
         self._submitted_bytes = 0
-        if self._disk_error is not None:
+        self._disk_error = None
+        if self._reported_error is not None and _has_space(self._directory):
             logger.info("Writing to the journal has resumed.")
-            self._disk_error = None
+            self._reported_error = None
             self._notify()
 
     def _mark(self, *, is_stopped: bool) -> None:
@@ -541,6 +551,15 @@ class JournalWriter:
         if self._lock_file is not None:
             os.close(self._lock_file)
             self._lock_file = None
+
+
+def _has_space(directory: Path) -> bool:
+    try:
+        volume = os.statvfs(directory)
+    except OSError:
+        return False
+    # Some file systems do not report their size.
+    return not volume.f_blocks or volume.f_bavail * volume.f_frsize >= MIN_FREE_BYTES
 
 
 def _raise_if_misconfigured(error: OSError) -> None:

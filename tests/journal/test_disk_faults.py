@@ -1,5 +1,6 @@
 """The journal never blocks safety: real disks, full and frozen."""
 
+import os
 import time
 from dataclasses import replace
 from pathlib import Path
@@ -10,6 +11,7 @@ from regnal.journal.durability import Durability
 from regnal.journal.segment_file import PREALLOCATED_BYTES
 from regnal.journal.stop_marker import is_marked_stopped
 from regnal.journal.verification import verify
+from regnal.journal.writer import MIN_FREE_BYTES
 from regnal.messages.cluster import StoreUnreachable
 from tests.journal.builders import kinds, records, replay_state
 from tests.journal.disks import fill, freezable_disk, small_disk
@@ -59,6 +61,23 @@ def test_full_disk_does_not_block_and_buffered_records_are_kept(
         assert "gap" not in kinds(found)
         assert replay_state(found) == member.memory
         assert verify(directory).is_intact
+
+
+def test_failure_lasts_while_the_volume_is_nearly_full(tmp_path):
+    options = replace(OPTIONS, patience=TIMEOUT)
+    with (
+        small_disk(tmp_path / "disk") as disk,
+        speaking(disk / "journal", options) as member,
+    ):
+        writer, ballast = member.writer, fill(disk)
+        while writer.disk_error is None:
+            member.dispatch(member.emit(LONG)[1])
+            timed_durable_step(member)
+        os.truncate(ballast, ballast.stat().st_size - MIN_FREE_BYTES // 2)
+        wait_for("a successful write", lambda: writer.disk_error is None)
+        assert "No space left" in writer.failure
+        ballast.unlink()
+        wait_for("the recovery", lambda: writer.failure is None)
 
 
 def test_stopped_journal_is_marked_and_reported_until_writing_resumes(tmp_path):
