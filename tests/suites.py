@@ -113,7 +113,8 @@ PARTS = (
         f"{DAY}[etcd3] {DAY}[etcd] {DAY}[zookeeper] contract/test_[!d]*.py "
         "scenarios/test_mixed.py bridges/dcs",
     ),
-    Part("injected faults", "faults"),
+    Part("rounds of injected faults", "faults/test_rounds.py"),
+    Part("other injected faults", "faults"),
     Part("mutants, and Patroni on the remaining DCS", "contract mutations"),
     Part(
         "failovers and restores on each DCS, fencing, and simulated scenarios",

@@ -33,6 +33,17 @@ ROWS_AT_RISK = {
 """Faults that can lose acknowledged rows or block all writes. Each group shares a cluster."""
 
 
+PROCESSES_RUN = (
+    "too many connections",
+    "data directory given away",
+    "replication dropped",
+    "standby's link cut",
+    "standby promoted by hand",
+    "journals full, host killed",
+)
+"""Faults that only the record of the service, or its absence, reveals."""
+
+
 def run_rounds(run: FaultRun, names: tuple[str, ...]) -> None:
     for name in names:
         done = run.run_round(fault_by_name(name))
@@ -51,6 +62,11 @@ def test_nothing_acknowledged_is_lost_in_synchronous_mode(
 def test_no_split_brain_in_asynchronous_mode(tmp_path: Path) -> None:
     with running("async", 1, tmp_path) as run:
         run_rounds(run, SPLIT_BRAIN)
+
+
+def test_regnal_reports_what_its_clients_experience(tmp_path: Path) -> None:
+    with running("sync", 1, tmp_path) as run:
+        run_rounds(run, PROCESSES_RUN)
 
 
 def test_a_seed_gives_the_same_faults_each_time() -> None:

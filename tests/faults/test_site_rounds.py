@@ -22,4 +22,4 @@ def test_other_site_takes_over_and_loses_no_rows(tmp_path: Path) -> None:
         run.move_leader_to("east")
         run.run_site_round("power", has_dcs_leader=False)
         run.run_site_round("isolation", has_dcs_leader=True)
-        assert [one.problems for one in run.rounds] == [[], []]
+        assert all(one.passed for one in run.rounds), run.rounds
