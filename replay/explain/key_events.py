@@ -145,9 +145,9 @@ def _generate_key_events(
         )
         yield _KeyEvent(3, acquired.timestamp, outage.successor, text)
     if outage.prelude is not None and outage.prelude.shortest:
-        first = outage.prelude.main
-        text = describe_source_record(first)
-        yield _KeyEvent(1, outage.prelude.since, first.member, text)
+        is_stalled = outage.prelude.main.content.state == "stalled"
+        text = "commits began to wait" if is_stalled else "new clients were refused"
+        yield _KeyEvent(1, outage.prelude.since, outage.member, text)
     if outage.sequel is not None and outage.sequel.is_over:
         text = "commits completed again, after their wait"
         yield _KeyEvent(0, outage.sequel.until, outage.sequel.member, text)
