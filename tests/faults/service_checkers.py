@@ -30,7 +30,11 @@ NOTICE_TIME = 5.0
 LOSS_REPORT_TIME = 6.0
 """Seconds beyond `loop_wait` that the members need for each lost host (docs/verdict.md)."""
 
-CONNECTION_LIMIT = ("too many clients", "remaining connection slots")
+CONNECTION_LIMIT = (
+    *("too many clients", "remaining connection slots"),
+    *("zu viele Verbindungen", "verbleibenden Verbindungen"),
+)
+"""The server's errors at `max_connections`, also with the variation `german-messages`."""
 
 Limit = Literal[
     "leader_key_remains",
