@@ -19,6 +19,11 @@ from regnal.events.cloudevents import CloudEvent, Reporter
 from regnal.journal.public_events import EventReader
 from regnal.journal.stream_layout import STREAM as JOURNALS
 from regnal.journal.stream_layout import journal_subject
+from tests.regnal.events.subscriber import (
+    assert_one_start_and_one_end,
+    named,
+    read_events,
+)
 from tests.servers.members import ScenarioCluster, postmaster_pid, records
 from tests.servers.nats import NatsServer, needs_nats
 
@@ -86,6 +91,24 @@ def published(server: NatsServer) -> list[CloudEvent]:
         CloudEvent.model_validate_json(one.payload)
         for one in server.received("REGNAL_EVENTS")
     ]
+
+
+def test_planned_steps_raise_no_alarm(cluster: ScenarioCluster) -> None:
+    journals = {member.name: member.journal for member in cluster.members}
+    earlier = {event.key for event in read_events(journals)}
+    cluster.ctl("restart", SCOPE, cluster.leader().name, "--force")
+    cluster.wait_until_healthy()
+    cluster.ctl("roll", "reload", "--force")
+    cluster.ctl("failover", "--candidate", cluster.replicas()[0].name, "--force")
+    cluster.wait_until_healthy()
+
+    def new_events() -> list[CloudEvent]:
+        return [event for event in read_events(journals) if event.key not in earlier]
+
+    cluster.wait("the completion", lambda: named(new_events(), "switchover.completed"))
+    alarms = ("leader.suspected", "configuration.changed", "failover.")
+    assert named(new_events(), *alarms) == []
+    assert_one_start_and_one_end(new_events())
 
 
 def test_nothing_is_lost_while_everything_is_killed(
