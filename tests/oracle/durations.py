@@ -225,7 +225,7 @@ def measure_error(said, actual):
 
 
 def check_commit_waits(found, readings, view, truth):
-    """While a running primary is said to serve nobody, no commit is acknowledged. Every such
+    """While a running primary is said to serve no client, no commit is acknowledged. Every such
     period is reported.
     """
     waits = [

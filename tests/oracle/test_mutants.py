@@ -108,7 +108,7 @@ MUTANTS = {
     ),
     "the leader's own journal makes the answer worse": (
         always(outage_bounds, "_find_earliest_stop", None),
-        "3 2 35 cut_off @primary 25",
+        ISOLATED_LEADER,
         "worse answer",
     ),
     "a true lower bound is five times too small": (
