@@ -171,7 +171,7 @@ class LoginCheck(PeriodicCheck):
         has_timed_out = isinstance(failure, SessionTimeout)
         if self._failed_at is None:
             self._failed_at, self._due_at = started_at, 0.0
-            if not has_timed_out:
+            if not has_timed_out and not _is_locked_out(postmaster):
                 return  # A single refusal can be transient, so the next tick repeats the check.
         error = server_message(str(failure))
         checked = LoginChecked(

@@ -297,7 +297,7 @@ def killing_orphans(
     The last one frees the shared memory, which takes seconds if that is large. It has no address
     space by then, and thus no title. A failover need not wait for that memory, but a start must.
     """
-    if not path_exists(data_dir / PID_FILE):
+    if os.access(data_dir, os.X_OK) and not path_exists(data_dir / PID_FILE):
         yield True  # a clean shutdown waits for all children
         return
     with _ORPHAN_LOCKS.setdefault(data_dir, threading.Lock()):

@@ -11,6 +11,7 @@ import pytest
 from regnal.bridges.postgres.executor.monitor import Monitor
 from regnal.messages.postgres import (
     PostgresStopped,
+    PostmasterExited,
     SetSynchronousStandbys,
     SynchronousStandbysSet,
 )
@@ -108,6 +109,15 @@ def test_an_unreadable_data_directory_is_recorded(primary):
         assert "Permission denied" in str(record.reason)
         assert not primary.observe().is_accepting
     wait_for_record(primary, "serving")
+
+
+def test_the_exit_of_a_server_with_an_unreadable_data_directory_is_reported(primary):
+    wait_for_record(primary, "serving")
+    postmaster = primary.postmaster_pid()
+    with unreadable_data_directory(primary):
+        os.kill(postmaster, signal.SIGKILL)
+        primary.emitter.wait_for(PostmasterExited, lambda _: True, "the exit")
+        wait_for_record(primary, "absent")
 
 
 def test_a_rejection_of_the_daemon_says_nothing_about_clients(primary):
