@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from itertools import groupby, takewhile
 from typing import NamedTuple
 
+from regnal.bridges.service.tracker import PROBE_INTERVAL
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.service import ServiceChanged
 from regnal.replay.evidence.coverage import MAX_QUIET_TIME
@@ -186,6 +187,11 @@ def _read_run(
             periods.append(ServicePeriod(event, earliest, since, last, last, False))
         elif since < (later := periods[-1]).since:
             seen = max(since, later.since if later.is_blocked else later.earliest)
+            is_late = later.event.content.obstacle == "no_response"
+            if is_late and change.state == "serving" and seen - since < PROBE_INTERVAL:
+                # A single response between unanswered probes does not show a usable server.
+                periods[-1] = later._replace(earliest=since, since=since)
+                continue
             is_over = not _is_unserved(later) and later.event.content.state != "absent"
             periods.append(
                 ServicePeriod(event, earliest, since, seen, later.since, is_over)

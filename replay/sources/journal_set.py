@@ -17,7 +17,6 @@ from pathlib import Path
 from regnal.bridges.http.options import ClientOptions
 from regnal.bridges.nats.options import NatsOptions
 from regnal.journal.appender import ChainHead
-from regnal.journal.chain_check import Damage
 from regnal.journal.metadata import DaemonStart, RecordedConfiguration
 from regnal.journal.progress import Progress, ignore_progress
 from regnal.messages.base import MemberName
@@ -96,9 +95,7 @@ class JournalSet:
     """Every member that any record or response mentions, sorted by name."""
 
     problems: tuple[SourceProblem, ...]
-    """Problems found while opening the sources. `describe_damage` describes those found when
-    reading.
-    """
+    """Problems found while opening the sources."""
 
     logs: tuple[Log, ...] = ()
     """Logs of programs that write no journal, such as Patroni and PostgreSQL."""
@@ -194,14 +191,6 @@ def open_member_journals(
                 targets = [DownloadTarget.from_url(name, url) for name, url in listed]
                 fetch(targets, request, storage, collected.for_group(number))
         yield _build_journal_set(collected, request, storage, group)
-
-
-def describe_damage(journal: MemberJournal, damage: Damage) -> SourceProblem:
-    """Convert damage found while reading a journal to a `SourceProblem` for the user."""
-    text = f"the journal of {journal.member or journal.origin}: {damage}"
-    if damage.what == "newer":
-        text += "; use a newer version of this program"
-    return SourceProblem("journal_damaged", journal.member or journal.origin, text)
 
 
 def _build_unmerged(

@@ -68,6 +68,16 @@ def test_outage_includes_the_wait_before_the_leader_stopped() -> None:
     assert "about 23 s, including a 20.0 s commit wait" in found.sentence
 
 
+def test_single_responses_of_a_starved_primary_do_not_count_as_service() -> None:
+    scenario = serving()
+    for at in 30.0, 35.0, 40.0, 45.0:
+        record(scenario, "pg1", at, "no_response", former=3.0)
+        record(scenario, "pg1", at + 2.0, former=0.0)
+    record(scenario, "pg1", 49.9, "no_response", former=2.9)
+    found = explain(record(fail_over(scenario), "pg2", 53.2))
+    assert "at least 3.10 s, and at most 26.1 s" in found.sentence
+
+
 def test_wait_between_two_outages_is_counted_once() -> None:
     scenario = record(fail_over(serving()), "pg2", 53.2, "standbys")
     scenario.lane("pg2", "postgres", 70.0, "absent").leads("pg3", 72.0, timeline=3)

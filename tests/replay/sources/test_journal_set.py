@@ -15,7 +15,7 @@ from regnal.journal.paths import list_segments, segment_path
 from regnal.journal.reader import JournalRecord, JournalWindow, scan
 from regnal.journal.segment_input import segment_start_time
 from regnal.journal.verification import verify
-from regnal.replay.sources.journal_set import describe_damage, open_journals
+from regnal.replay.sources.journal_set import open_journals
 from regnal.replay.sources.problems import ProblemCode
 from tests.examples import examples
 from tests.journal.builders import damages, records
@@ -300,8 +300,6 @@ def test_journal_without_readable_records_is_reported(tmp_path: Path) -> None:
         assert has_problem(case, [str(tmp_path), "no record can be read"])
     with open_journals([str(tmp_path), str(RECORDED_JOURNALS)], unmerged=True) as case:
         assert names(case) == ["", *MEMBERS]
-        (damage,) = damages(tmp_path)
-        assert str(tmp_path) in describe_damage(case.journals[0], damage).text
 
 
 def test_journal_without_a_start_record_is_identified_by_its_timestamps(
@@ -319,16 +317,14 @@ def test_journal_without_a_start_record_is_identified_by_its_timestamps(
         assert lines_in(case.journals[0].directory) == rest[1:]
 
 
-def test_newer_journal_format_is_reported_with_a_remedy(tmp_path: Path) -> None:
+def test_newer_journal_format_is_reported(tmp_path: Path) -> None:
     whole = small_journal(tmp_path, segments=1)
     start, *rest = records(whole)
     body = start.line.partition(b",")[2].rpartition(b',"hash"')[0]
     text, _ = encode_line(1, body.replace(b'"format":1', b'"format":2'), "0" * 32)
     path = list_segments(whole)[0].path
     path.write_bytes(b"".join([text, *(record.line for record in rest)]))
-    with open_journals([str(whole)]) as case:
-        problem = describe_damage(case.journals[0], damages(whole)[0])
-        assert "reads up to 1; use a newer version" in problem.text
+    assert "reads up to 1" in str(damages(whole)[0])
 
 
 def test_only_the_requested_time_range_is_read(tmp_path: Path) -> None:
@@ -386,6 +382,4 @@ def test_no_damage_prevents_opening_a_case(
             assert len(case.journals) <= len(CONTENTS)
             for journal in case.journals:
                 for item in scan(journal.directory, with_held=True):
-                    assert isinstance(item, JournalRecord) or str(
-                        describe_damage(journal, item)
-                    )
+                    assert isinstance(item, JournalRecord) or str(item)

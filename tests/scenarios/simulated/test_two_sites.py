@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from regnal.actors.registry import ACTORS
-from regnal.replay.simulation.sites import TwoSites
 from regnal.replay.simulation.world import SimulatedCluster
+from tests.scenarios.simulated.sites import TwoSites
 
 pytestmark = pytest.mark.heavy
 
