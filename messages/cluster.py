@@ -39,8 +39,8 @@ _BLOCKING_OBSTACLES: tuple[Obstacle, ...] = (
     "server_files",
     "shutdown",
     "recovery",
-    "login_lock",
     "standbys",
+    "read_only",
     "hang",
 )
 """The obstacles with which no client can connect or commit. Any other leaves that open."""

@@ -351,6 +351,10 @@ SENTENCES = {
     "NO_RESOURCES_FOR_SESSION": (
         "PostgreSQL refuses new sessions: {error}; end idle sessions, or raise the limit"
     ),
+    "PRIMARY_READ_ONLY": (
+        "writes fail, because default_transaction_read_only is on in PostgreSQL's "
+        "configuration; turn it off, and reload"
+    ),
     "COMMITS_UNCONFIRMED": (
         "commits wait for {standbys} to confirm WAL; check the standbys and their "
         "replication connections"

@@ -30,6 +30,7 @@ type Obstacle = Literal[
     "login_lock",
     "daemon_login",
     "standbys",
+    "read_only",
     "hang",
     "no_response",
 ]
@@ -37,12 +38,14 @@ type Obstacle = Literal[
 
 - `data_directory` (refusing): PostgreSQL can no longer read its data directory.
 - `server_files` (refusing): A file or library that every session needs is missing.
-- `shutdown` (refusing): The server performs a shutdown that the daemon did not request.
+- `shutdown` (refusing, or stalled once sessions have ended): The server performs a shutdown
+  that the daemon did not request.
 - `recovery` (refusing): The server recovers from the crash of one of its processes.
 - `connection_limit` (refusing): No connection, memory or file is left for a new session.
 - `login_lock` (refusing): New sessions wait for a lock.
 - `daemon_login` (unknown): The daemon's own login fails, which says nothing about clients.
 - `standbys` (stalled): Commits wait for synchronous standbys, or would if there were any.
+- `read_only` (stalled): The configuration makes transactions read-only by default.
 - `hang` (stalled, or refusing if open sessions work): The server or its disk is blocked.
 - `no_response` (unknown): The probe is unanswered, without evidence of a hang.
 """

@@ -23,7 +23,6 @@ from regnal.actors.shared.cross_site import (
 )
 from regnal.actors.shared.early_takeover import early_takeover_status
 from regnal.actors.shared.sites import known_sites, site_of
-from regnal.actors.shared.stale_status import is_unconfirmed
 from regnal.actors.shared.votes import is_not_ahead, required_votes
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.booleans import BOOLEANS
@@ -222,7 +221,6 @@ def forecast_failover(
         takeover_after=_takeover_delay(successor, others, view, settings),
         keeps_commits=sync is not None
         and sync.leader == leader
-        and not is_unconfirmed(view, successor.name)
         and _do_commits_wait(view, settings),
     )
 

@@ -14,8 +14,8 @@ from regnal.messages.service import ConfirmationChanged, ConfirmationState
 PROOF_TIME: Seconds = 0.9
 """Time without progress that counts as a stall. Two consecutive probes must be enough."""
 
-REPORT_MARGIN = 1.5
-"""Multiple of `wal_receiver_status_interval` after which a standby's report is missing."""
+REPORT_MARGIN: Seconds = 2.0
+"""Time by which a standby's report may be late."""
 
 
 @frozen
@@ -46,12 +46,20 @@ class ReplicationSample:
     flushing: frozenset[int] = frozenset()
     """The transactions that wait for a write to the local WAL."""
 
+    last_completed: int = 0
+    """A value that advances when a transaction completes."""
+
+    is_read_only: bool = False
+    """True if the configuration files make transactions read-only."""
+
     is_full: bool = False
     """True if only reserved connections are left."""
 
     allows_local_commits: bool = False
     report_interval: Seconds = 0.0
-    """The value of `wal_receiver_status_interval`; 0 if idle standbys need not report."""
+    """Time after which the primary requests a report, whatever the standby's own interval is. It
+    is half of `wal_sender_timeout`, and 0 if idle standbys need not report.
+    """
 
 
 @frozen
@@ -135,7 +143,7 @@ def _find_silence(
         return standby.lag
     is_expected = seen.report is not None and sample.report_interval > 0
     quiet_for = now - standby.reported_at
-    if is_expected and quiet_for > REPORT_MARGIN * sample.report_interval:
+    if is_expected and quiet_for > REPORT_MARGIN + sample.report_interval:
         return Transition(standby.reported_at, now)
     return None
 

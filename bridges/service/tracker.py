@@ -47,6 +47,7 @@ SERVING = Finding("serving")
 ABSENT = Finding("absent")
 UNANSWERED = Finding("unknown", "no_response", because("PROBE_UNANSWERED"))
 FULL = Finding("refusing", "connection_limit", because("CONNECTION_LIMIT"))
+READ_ONLY = Finding("stalled", "read_only", because("PRIMARY_READ_ONLY"))
 UNFLUSHED = Finding("stalled", "hang", hang_reason("commit"))
 
 _PRECEDENCE: tuple[ServiceState, ...] = ("stalled", "refusing", "unknown", "serving")
@@ -165,7 +166,11 @@ class ServiceTracker:
             "hang", *((one, sample.flushed) for one in sample.flushing)
         )
         full = find_start("connection_limit", *([FULL] if sample.is_full else []))
-        wait = self._find_wait(sample, find_start("standbys", *sample.waiting), latest)
+        # Some sessions can wait, as with `remote_apply`, while the others commit.
+        waiting = ((one, sample.last_completed) for one in sample.waiting)
+        wait = self._find_wait(sample, find_start("standbys", *waiting), latest)
+        if sample.is_read_only:
+            return READ_ONLY, latest
         if unflushed:
             return UNFLUSHED, unflushed
         return wait or ((FULL, full) if full else (SERVING, latest))
@@ -213,6 +218,8 @@ class ServiceTracker:
             )
         transition = Transition(former, max(first, self._recorded_since))
         self.recorded, self._recorded_since = finding, transition.first_seen_at
+        if finding is UNANSWERED and former is not None:
+            self._recorded_since = former  # later evidence can still explain that time
         return ServiceChanged(
             state=finding.state,
             obstacle=finding.obstacle,

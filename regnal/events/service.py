@@ -11,10 +11,10 @@ class ServiceInterrupted(Event):
 
     name: ClassVar[EventName] = "service.interrupted"
     state: str
-    """`refusing` if clients cannot connect, or `stalled` if their commits wait."""
+    """`refusing` if clients cannot connect, or `stalled` if their commits wait or fail."""
 
     obstacle: str
-    """`standbys`, `hang`, `connection_limit`, `login_lock`, `data_directory`, `server_files`,
+    """`standbys`, `read_only`, `hang`, `connection_limit`, `login_lock`, `data_directory`, `server_files`,
     `shutdown` or `recovery`.
     """
 

@@ -73,6 +73,9 @@ def _build_incident(one: Interruption) -> MinorIncident:
         text = f"commits on {member} waited for {who}; the wait lasted {length}"
     elif change.obstacle == "hang":
         text = f"PostgreSQL on {member} served no new client for {length}"
+    elif change.state == "stalled":
+        kind = "logins_failed"
+        text = f"PostgreSQL on {member} accepted no writes for {length}"
     elif change.state == "refusing":
         kind, who = "logins_failed", "every new client" if one.shortest else "clients"
         text = (

@@ -39,7 +39,9 @@ class ServicePeriod(NamedTuple):
     @property
     def is_blocked(self) -> bool:
         change = self.event.content
-        is_refused = change.refuses_every_client or change.obstacle in (
+        is_refused = change.obstacle in (
+            "data_directory",
+            "server_files",
             "recovery",
             "hang",
         )

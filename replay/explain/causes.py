@@ -320,7 +320,7 @@ CAUSES: Mapping[str, CauseDescription] = {
         "see the reason in the response",
     ),
     "clients_refused": CauseDescription(
-        "PostgreSQL on {member} kept running, but refused new clients",
+        "PostgreSQL on {member} kept running, but refused new clients or their writes",
         "the daemon's probe recorded the refusal and its reason",
         "remove the reason that the report quotes; the PostgreSQL log of {member} has the "
         "errors that clients received",

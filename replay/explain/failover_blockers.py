@@ -127,7 +127,9 @@ def _find_pause(context: OutageContext) -> Iterator[CauseFinding]:
     members, term = (*context.others, context.member), context.outage.term
     times = [context.writes_ended]
     if term and term.ended and context.writes_ended < term.ended < context.end:
-        times.append(term.ended)
+        # Writes may have continued long after a last sign of life, and outlasted a pause.
+        is_dated = context.outage.before.end_evidence != "last_sign"
+        times = [*times, term.ended] if is_dated else [term.ended]
     for at in times:
         # A daemon that was down may have missed the end of the pause.
         running = [member for member in members if context.evidence.covers(member, at)]

@@ -132,12 +132,16 @@ def _find_demotions(context: OutageContext) -> Iterator[Symptom]:
 
 def find_refusal(interruption: Interruption | None) -> Symptom | None:
     """Return the symptom if the interruption consists mainly of refused logins."""
-    if interruption is None or interruption.main.content.state != "refusing":
+    if interruption is None or interruption.main.content.state == "unknown":
         return None
     event, change = interruption.main, interruption.main.content
     if change.obstacle == "shutdown":
         return symptoms.CleanShutdown(daemon="surprised", shown_by=(event,))
-    if change.obstacle in ("recovery", "hang"):  # They have symptoms of their own.
+    if change.obstacle in (
+        "recovery",
+        "hang",
+        "standbys",
+    ):  # They have symptoms of their own.
         return None
     detail = describe_reason(change.reason) if change.reason else ""
     facts = {"obstacle": change.obstacle}

@@ -118,7 +118,7 @@ class EmptyDataDirectory(Symptom):
 
 
 class Refusal(Symptom):
-    """A PostgreSQL server that ran but refused new clients."""
+    """A PostgreSQL server that ran but refused new clients or their writes."""
 
 
 class FullDisk(Symptom):

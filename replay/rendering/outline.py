@@ -56,7 +56,7 @@ KINDS = {
     "stall": "a daemon stalled",
     "actor_failed": "an actor failed repeatedly",
     "second_primary": "a second primary was running",
-    "logins_failed": "PostgreSQL did not accept new sessions",
+    "logins_failed": "PostgreSQL refused sessions or writes",
     "clock_stepped": "a wall clock jumped",
     "request_failed": "a request was rejected or failed",
     "switchover_failed": "a switchover failed",

@@ -22,7 +22,7 @@ from regnal.replay.simulation.member import SimulatedDaemon, SimulatedMember
 MIN_PROBE_INTERVAL: Seconds = 0.1
 HANG_PROOF_TIME: Seconds = 2.0
 REPORT_INTERVAL: Seconds = 10.0
-"""PostgreSQL's default `wal_receiver_status_interval`."""
+"""Interval between the reports of an idle standby."""
 
 RECOVERING = Finding("refusing", "recovery", because("CRASH_RECOVERY"))
 FULL = Finding("refusing", "connection_limit", because("CONNECTION_LIMIT"))

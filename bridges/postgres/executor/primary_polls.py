@@ -12,7 +12,7 @@ from regnal.bridges.postgres.server.connections import (
 )
 from regnal.bridges.postgres.server.monitor_query import POSITION_QUERY, QUERY_TIMEOUT
 from regnal.bridges.postgres.server.postmaster import PostmasterHandle
-from regnal.bridges.postgres.server.service_query import sample_service
+from regnal.bridges.postgres.server.service_query import STOP_LOGGING, sample_service
 from regnal.bridges.postgres.server.service_record import ServiceRecord
 from regnal.bridges.postgres.server.shared_state import LocalServer
 from regnal.bridges.service.tracker import PROBE_INTERVAL
@@ -33,6 +33,7 @@ class PrimaryPolls:
         self._record = record
         self._position_due_at: Instant = 0.0
         self._sample_due_at: Instant = 0.0
+        self._quiet_session: PostgresSession | None = None
         self.on_position_due: PositionListener = lambda read: None
         """Callback for every `POSITION_INTERVAL` while the server is a primary."""
 
@@ -59,6 +60,9 @@ class PrimaryPolls:
             return
         uses_slots = self._server.options.use_slots
         with suppress(StatementFailed, SessionFailed):
+            if session is not self._quiet_session:
+                self._quiet_session = session
+                session.query(STOP_LOGGING, timeout=QUERY_TIMEOUT)
             sample = sample_service(
                 session, uses_slots=uses_slots, timeout=QUERY_TIMEOUT
             )

@@ -24,7 +24,7 @@ from regnal.bridges.postgres.server.connections import (
 )
 from regnal.bridges.postgres.server.service_query import WAL_WRITE_EVENTS
 from regnal.bridges.postgres.server.shared_state import SHARED_SETTINGS, LocalServer
-from regnal.bridges.postgres.server.startup_probe import responds_to_connection
+from regnal.bridges.postgres.server.startup_probe import read_first_response
 from regnal.messages.availability import ClientOperation
 from regnal.messages.base import Seconds
 
@@ -124,7 +124,7 @@ class HealthProbe:
         if file is None or file.phase in ("starting", "stopping"):
             return True
         if time.monotonic() >= self._next_connection_probe_at:
-            if not responds_to_connection(file, LOGIN_TIMEOUT):
+            if read_first_response(file, LOGIN_TIMEOUT) is None:
                 return False
             self._next_connection_probe_at = (
                 time.monotonic() + CONNECTION_PROBE_INTERVAL * self._server.options.pace

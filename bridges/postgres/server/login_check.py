@@ -37,6 +37,7 @@ from regnal.bridges.postgres.server.periodic_check import PeriodicCheck
 from regnal.bridges.postgres.server.postmaster import PostmasterHandle
 from regnal.bridges.postgres.server.service_record import LOCKED, ServiceRecord
 from regnal.bridges.postgres.server.shared_state import APPLICATION_NAME, LocalServer
+from regnal.bridges.postgres.server.startup_probe import NO_BACKEND, read_first_response
 from regnal.bridges.service.tracker import (
     FULL,
     PROBE_INTERVAL,
@@ -101,8 +102,8 @@ class LoginCheck(PeriodicCheck):
         self._stopping_at: Instant | None = None
         """When `_postmaster` was first found in a shutdown, or None if it is in none."""
 
-        self._is_recorded = False
-        """True if the last login's result has entered the record of a primary."""
+        self._recorded: Finding | None = None
+        """The last login's result, or None if the server was no primary."""
 
         self._reload_error: str | None = None
         self._reported: LoginChecked | None = None
@@ -127,7 +128,9 @@ class LoginCheck(PeriodicCheck):
     def _is_due(self, postmaster: PostmasterHandle) -> bool:
         if time.monotonic() >= self._due_at:
             return True
-        if self._record.is_primary and not self._is_recorded:
+        if self._record.is_primary and self._recorded is None:
+            return True
+        if self._recorded is FULL and not self._record.is_full:
             return True
         return self._failed_at is None and (
             self._server.shared_session.is_missing or _is_locked_out(postmaster)
@@ -147,8 +150,7 @@ class LoginCheck(PeriodicCheck):
                 is_shutting_down=True,
             )
             self._report(checked)
-            finding = Finding("refusing", "shutdown", checked.reason)
-            self._note(postmaster, finding, self._stopping_at)
+            self._record.note_shutdown(postmaster, self._stopping_at)
 
     def _check(self, postmaster: PostmasterHandle) -> None:
         started_at = time.monotonic()
@@ -192,11 +194,11 @@ class LoginCheck(PeriodicCheck):
         """Record a result, and schedule the next login. The end of a refusal must be seen soon,
         but each rejection of the daemon's own account appears in the server log.
         """
-        self._is_recorded = self._record.is_primary
-        is_frequent = self._is_recorded and (
+        self._recorded = finding if self._record.is_primary else None
+        is_frequent = self._record.is_primary and (
             self._record.is_login_harmless
             if finding is SERVING
-            else finding.obstacle not in ("daemon_login", "connection_limit")
+            else finding is not FULL and finding.obstacle != "daemon_login"
         )
         pause = 0.0 if is_frequent else CHECK_INTERVAL * self._server.options.pace
         self._due_at = time.monotonic() + pause
@@ -266,15 +268,23 @@ class LoginCheck(PeriodicCheck):
 
 
 def _is_locked_out(postmaster: PostmasterHandle) -> bool:
-    """Return True if the server's user, which is the daemon's, cannot enter the data directory."""
-    return not os.access(postmaster.data_dir, os.X_OK)
+    """Return True if the server's user, which is the daemon's, cannot reach the databases."""
+    return not all(
+        os.access(postmaster.data_dir / one, os.X_OK) for one in ("global", "base")
+    )
+
+
+def _cannot_fork(failure: SessionFailed, postmaster: PostmasterHandle) -> bool:
+    """That refusal has no SQLSTATE, but it also answers a request that precedes the login."""
+    file = read_pid_file(postmaster.data_dir) if failure.sqlstate is None else None
+    return file is not None and read_first_response(file, QUERY_TIMEOUT) == NO_BACKEND
 
 
 def _classify(
     checked: LoginChecked, failure: SessionFailed, postmaster: PostmasterHandle
 ) -> Finding:
     """Return what a failed login of the daemon shows about clients."""
-    if checked.affects_every_client and _is_locked_out(postmaster):
+    if failure.sqlstate and _is_locked_out(postmaster):
         reason = because("DATA_DIRECTORY_UNUSABLE", error=checked.error)
         return Finding("refusing", "data_directory", reason)
     if checked.affects_every_client:
@@ -283,11 +293,12 @@ def _classify(
         return LOCKED
     if failure.sqlstate == TOO_MANY_CONNECTIONS:
         return FULL
-    if (failure.sqlstate or "").startswith(INSUFFICIENT_RESOURCES):
-        reason = because("NO_RESOURCES_FOR_SESSION", error=checked.error)
-        return Finding("refusing", "connection_limit", reason)
     if isinstance(failure, SessionTimeout):
         return UNANSWERED
+    lacks_resources = (failure.sqlstate or "").startswith(INSUFFICIENT_RESOURCES)
+    if lacks_resources or _cannot_fork(failure, postmaster):
+        reason = because("NO_RESOURCES_FOR_SESSION", error=checked.error)
+        return Finding("refusing", "connection_limit", reason)
     return Finding("unknown", "daemon_login", checked.reason)
 
 

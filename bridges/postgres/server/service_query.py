@@ -12,6 +12,11 @@ WAL_WRITE_EVENTS = (
 )
 """The wait events of a WAL write, in lowercase. WALSync was renamed WalSync in version 17."""
 
+STOP_LOGGING = """
+SELECT set_config('log_statement', 'none', false), set_config('log_min_duration_statement', '-1', false)
+ WHERE current_setting('is_superuser')::bool"""
+"""Statement that keeps the session's queries out of the server log, if its user may do that."""
+
 REPLY_TIME_SINCE = 120000
 
 SPARE_CONNECTION_COUNT = 2
@@ -31,8 +36,8 @@ def sample_service(
     """Raises SessionFailed, and StatementFailed, also if the server is a standby."""
     query = _query(session.server_version, uses_slots=uses_slots)
     (row,) = session.query(query, timeout=timeout)
-    flushed, names, is_local, interval, is_logged, limit, senders, *activity = row
-    client_count, waiting, flushing = activity
+    flushed, names, is_local, interval, is_logged, limit, senders, *others = row
+    completed, is_read_only, client_count, waiting, flushing = others
     replication = ReplicationSample(
         flushed=int(flushed),
         synchronous_standby_names=names,
@@ -41,6 +46,8 @@ def sample_service(
         ),
         waiting=frozenset(waiting or ()),
         flushing=frozenset(flushing or ()),
+        last_completed=completed,
+        is_read_only=is_read_only,
         allows_local_commits=is_local,
         report_interval=float(interval),
         is_full=client_count >= limit,
@@ -54,7 +61,7 @@ def _query(version: int, *, uses_slots: bool) -> str:
     return f"""
 SELECT pg_current_wal_flush_lsn() - '0/0', current_setting('synchronous_standby_names'),
  current_setting('synchronous_commit') IN ('off', 'local'),
- extract(epoch FROM current_setting('wal_receiver_status_interval')::interval),
+ extract(epoch FROM current_setting('wal_sender_timeout')::interval) / 2,
  current_setting('log_connections') NOT IN ('off', '')
   OR current_setting('log_disconnections')::bool,
  current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
@@ -63,6 +70,9 @@ SELECT pg_current_wal_flush_lsn() - '0/0', current_setting('synchronous_standby_
    coalesce(sync_state IN ('sync', 'quorum'), false),
    CASE WHEN replay_lsn IS NOT NULL AND NOT {is_other_client(uses_slots=uses_slots)}
     THEN flush_lsn - '0/0' END, {report})) FROM {WAL_SENDERS} AS sender),
+ txid_snapshot_xmax(txid_current_snapshot()),
+ current_setting('default_transaction_read_only')::bool AND (SELECT source = 'configuration file'
+  FROM pg_settings WHERE name = 'default_transaction_read_only'),
  count(*) FILTER (WHERE backend_type = 'client backend'),
  array_agg(xid) FILTER (WHERE xid IS NOT NULL AND wait_event = 'SyncRep'),
  array_agg(xid) FILTER (WHERE xid IS NOT NULL AND lower(wait_event) IN {WAL_WRITE_EVENTS})

@@ -17,6 +17,8 @@ from regnal.messages.reasons import because
 from regnal.messages.service import Change
 
 RECOVERING = Finding("refusing", "recovery", because("CRASH_RECOVERY"))
+DRAINING = Finding("refusing", "shutdown", because("UNREQUESTED_SHUTDOWN"))
+STOPPING = Finding("stalled", "shutdown", DRAINING.reason)
 LOCKED = Finding("refusing", "login_lock", because("LOGINS_WAIT_FOR_LOCK"))
 
 MAX_SAMPLE_AGE: Seconds = 1.5
@@ -36,6 +38,7 @@ class ServiceRecord:
         self._sampled_at: Instant = 0.0
         self._is_hung = False
         self._login_started_at: Instant | None = None
+        self.is_full = False
         self.is_login_harmless = False
         """True if the server is a primary that can take a login every second."""
 
@@ -49,6 +52,7 @@ class ServiceRecord:
                 self._end()
                 self._primary = primary
             self._sampled_at = time.monotonic()
+            self.is_full = sample.replication.is_full
             self.is_login_harmless = sample.is_login_harmless
         # A server whose disk hangs still answers queries.
         if not self._is_hung:
@@ -58,6 +62,20 @@ class ServiceRecord:
 
     def note_recovery(self, primary: PostmasterHandle) -> None:
         self._note(primary, lambda now: self._tracker.note_outage(RECOVERING, now, now))
+
+    def note_shutdown(self, primary: PostmasterHandle, since: Instant) -> None:
+        """Only a smart shutdown lets open sessions continue, such as the monitor's."""
+
+        def note(now: Instant) -> list[Change]:
+            if now - self._sampled_at > MAX_SAMPLE_AGE:
+                return self._tracker.note_outage(
+                    STOPPING, max(since, self._sampled_at), now
+                )
+            if self._sampled_at < since:
+                return []
+            return self._tracker.note_login(DRAINING, now, first_seen_at=since)
+
+        self._note(primary, note)
 
     @contextmanager
     def logging_in(self) -> Iterator[None]:

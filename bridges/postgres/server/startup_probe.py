@@ -11,6 +11,7 @@ import select
 import socket
 import struct
 import time
+from contextlib import suppress
 
 from regnal.bridges.postgres.process.pid_file import PidFile
 from regnal.messages.base import Seconds
@@ -19,6 +20,9 @@ SSL_REQUEST = struct.pack("!ii", 8, 80877103)
 """The SSLRequest message, to which every server responds with one byte (PostgreSQL
 manual, 55.2.10).
 """
+
+NO_BACKEND = b"E"
+"""The response of a postmaster that could not start a process for the connection."""
 
 LOOPBACK_ADDRESSES = {
     "*": "127.0.0.1",
@@ -29,21 +33,21 @@ RETRY_DELAY: Seconds = 0.25
 """Delay between connection attempts while the server's listen queue is full."""
 
 
-def responds_to_connection(file: PidFile, timeout: Seconds) -> bool:
-    """Return True if the server responds to a new connection within `timeout`.
+def read_first_response(file: PidFile, timeout: Seconds) -> bytes | None:
+    """Return the first byte of the response to a new connection, or None after `timeout`.
 
-    Also return True if no connection can be attempted, for example because the socket
-    file was removed. That is no evidence of a hang.
+    The result is empty if the connection is closed or cannot be attempted, for example because
+    the socket file was removed. That is no evidence of a hang.
     """
     deadline = time.monotonic() + timeout
     for family, endpoint in _list_endpoints(file):
         with socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as client:
             error_number = _connect(client, endpoint, deadline)
             if error_number in (errno.ETIMEDOUT, errno.EAGAIN):
-                return False
+                return None
             if error_number == 0:
-                return _responds_to_ssl_request(client, deadline)
-    return True
+                return _request_ssl(client, deadline)
+    return b""
 
 
 def _list_endpoints(file: PidFile) -> list[tuple[socket.AddressFamily, object]]:
@@ -71,18 +75,14 @@ def _connect(client: socket.socket, endpoint: object, deadline: float) -> int:
         time.sleep(RETRY_DELAY)
 
 
-def _responds_to_ssl_request(client: socket.socket, deadline: float) -> bool:
-    """Send an SSLRequest, and return True if the server responds or closes the
-    connection.
-    """
-    try:
+def _request_ssl(client: socket.socket, deadline: float) -> bytes | None:
+    with suppress(OSError):  # a refusal can precede the request
         client.send(SSL_REQUEST)
-        if not _is_ready(client, select.POLLIN, deadline):
-            return False
-        client.recv(1)  # unread data would make the server log an error on close
-    except OSError:
-        pass
-    return True
+    if not _is_ready(client, select.POLLIN, deadline):
+        return None
+    with suppress(OSError):
+        return client.recv(1)  # unread data would make the server log an error on close
+    return b""
 
 
 def _is_ready(client: socket.socket, event: int, deadline: float) -> bool:

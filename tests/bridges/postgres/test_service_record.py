@@ -1,6 +1,7 @@
 """The record of a real primary names what keeps its clients waiting or out."""
 
 import os
+import resource
 import shutil
 import signal
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -10,13 +11,14 @@ import pytest
 
 from regnal.bridges.postgres.executor.monitor import Monitor
 from regnal.messages.postgres import (
+    PostgresStarted,
     PostgresStopped,
     PostmasterExited,
     SetSynchronousStandbys,
     SynchronousStandbysSet,
 )
 from regnal.messages.service import ConfirmationChanged, ServiceChanged
-from tests.bridges.postgres.recorder import STOP_FAST
+from tests.bridges.postgres.recorder import START_PRIMARY, STOP_FAST
 from tests.bridges.postgres.servers import connect, sql, suspended
 from tests.bridges.postgres.test_service import commits_blocked
 from tests.waiting import wait_for
@@ -41,12 +43,12 @@ def wait_for_record(member, state, obstacle=None, *, kind=ServiceChanged):
 
 
 @contextmanager
-def unreadable_data_directory(member):
-    member.options.data_dir.chmod(0)
+def unreadable_data_directory(member, part=""):
+    (member.options.data_dir / part).chmod(0)
     try:
         yield
     finally:
-        member.options.data_dir.chmod(0o700)
+        (member.options.data_dir / part).chmod(0o700)
 
 
 @contextmanager
@@ -77,6 +79,29 @@ def no_connection_left(member):
         yield
 
 
+def unreadable_databases(member):
+    return unreadable_data_directory(member, "base")
+
+
+@contextmanager
+def read_only_by_default(member):
+    setting = "ALTER SYSTEM SET default_transaction_read_only = "
+    sql(member.options, setting + "on", "SELECT pg_reload_conf()")
+    yield
+    sql(member.options, setting + "off", "SELECT pg_reload_conf()")
+
+
+@contextmanager
+def no_process_left(member):
+    postmaster = member.postmaster_pid()
+    limits = resource.prlimit(postmaster, resource.RLIMIT_NPROC)
+    resource.prlimit(postmaster, resource.RLIMIT_NPROC, (1, limits[1]))
+    try:
+        yield
+    finally:
+        resource.prlimit(postmaster, resource.RLIMIT_NPROC, limits)
+
+
 def locked_catalog(member):
     return closing(member.open_transaction("LOCK pg_authid"))
 
@@ -90,7 +115,14 @@ def suspended_postmaster(member):
     [
         (missing_shared_catalog, "refusing", "server_files"),
         (no_connection_left, "refusing", "connection_limit"),
-        (locked_catalog, "refusing", "login_lock"),
+        (read_only_by_default, "stalled", "read_only"),
+        pytest.param(locked_catalog, "refusing", "login_lock", marks=pytest.mark.slow),
+        pytest.param(
+            no_process_left, "refusing", "connection_limit", marks=pytest.mark.slow
+        ),
+        pytest.param(
+            unreadable_databases, "refusing", "data_directory", marks=pytest.mark.slow
+        ),
         pytest.param(suspended_postmaster, "refusing", "hang", marks=pytest.mark.slow),
         pytest.param(commits_blocked, "stalled", "hang", marks=pytest.mark.slow),
     ],
@@ -165,6 +197,16 @@ def test_the_probes_write_nothing_to_an_idle_database(primary):
         last = record._sampled_at
         wait_for("a sample", lambda last=last: record._sampled_at > last)
     assert sql(primary.options, state) == before
+
+
+def test_the_probes_stay_out_of_the_statement_log(new_member, capfd):
+    member = new_member.make()
+    member.bridge.reconfigure(member.with_parameters(log_statement="all"))
+    member.do(START_PRIMARY, PostgresStarted)
+    wait_for_record(member, "serving")
+    log = capfd.readouterr().err
+    assert "statement:" in log
+    assert "wal_sender_timeout" not in log
 
 
 def test_a_failed_observation_is_not_the_last_healthy_one(primary, monkeypatch):

@@ -71,11 +71,25 @@ def test_a_slow_standby_confirms_but_can_stall_a_commit():
     assert [change.state for _, change in bulk] == ["confirming", "serving", "stalled"]
 
 
+def test_one_waiting_session_is_no_stall_while_others_commit():
+    changes = play(*(sample(a=100, waiting=[7], last_completed=n) for n in range(5)))
+    assert history(changes) == [("serving", None, 0)]
+
+
+def test_late_evidence_explains_a_period_that_was_unknown():
+    tracker = ServiceTracker()
+    tracker.note_sample(sample(a=100), 1)
+    changes = [
+        (9, one) for one in (*tracker.note_time(9), *tracker.note_hang("commit", 2, 9))
+    ]
+    assert history(changes) == [("unknown", 1, 9), ("stalled", 2, 2)]
+
+
 def test_an_idle_standby_is_silent_once_its_report_is_missing():
     changes = play(*[sample(a=100, report="same", report_interval=10)] * 20)
     assert history(changes, ConfirmationChanged) == [
         ("confirming", None, 0),
-        ("silent", 0, 16),
+        ("silent", 0, 13),
     ]
     assert len(play(*[sample(a=100, report="same")] * 20)) == 2
 
@@ -123,12 +137,13 @@ STEPS = st.sampled_from(
 
 
 @given(st.lists(st.tuples(STEPS, st.sampled_from([0.125, 1, 5])), max_size=30))
-def test_the_recorded_periods_never_overlap(steps):
+def test_the_known_periods_never_overlap(steps):
     tracker, now, changes = ServiceTracker(), 10, []
     for step, pause in steps:
         now += pause
         changes += [(now, change) for change in step(tracker, now)]
     periods = history(changes)
+    known = [one for one in periods if one[0] != "unknown"]
     assert all(former is None or former <= first for _, former, first in periods)
-    for (*_, began), (_, former, first) in pairwise(periods):
+    for (*_, began), (_, former, first) in pairwise(known):
         assert began <= (first if former is None else former)

@@ -40,12 +40,11 @@ def test_blocked_commits_are_inferred_only_for_a_leader_without_the_record(
     assert write_availability(view, strict) == writes
 
 
-def test_an_unconfirmed_standby_is_a_finding_and_no_lossless_successor():
-    assert judged(cluster(2, known=2, dcs=())).leader_loss.loss == "none"
+def test_an_unconfirmed_standby_is_a_finding_but_has_every_commit_while_it_is_listed():
     verdict = judged(cluster(2, known=2, dcs=(), unconfirmed_standbys=("pg2",)))
     assert verdict.level == "at_risk"
     assert f"pg2: {NO_CONFIRMATION}" in map(str, verdict.findings)
-    assert verdict.leader_loss.loss != "none"
+    assert verdict.leader_loss.loss == "none"
 
 
 def test_an_unconfirmed_standby_is_not_shown_as_streaming_without_lag():

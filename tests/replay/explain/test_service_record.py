@@ -23,7 +23,7 @@ def record(scenario, member, at, obstacle=None, *, former=1.0, late=0.0, **field
         member,
         at + late,
         "service_changed",
-        state=STATES.get(obstacle, "refusing"),
+        state=fields.pop("state", STATES.get(obstacle, "refusing")),
         obstacle=obstacle,
         first_seen_ago=late,
         former_seen_ago=late + former,
@@ -162,12 +162,29 @@ def test_only_the_record_dates_a_shutdown_by_another_program(
 ) -> None:
     scenario = Scenario("pg1", "pg2", "pg3")
     if is_recorded:
-        record(record(scenario, "pg1", 6.0), "pg1", 20.0, "shutdown")
+        record(record(scenario, "pg1", 6.0), "pg1", 20.0, "shutdown", state="stalled")
     control = {"state": "shut down"}
     scenario.mark("pg1", 50.0, "postmaster_exited", exit_status=0, control=control)
     found = explain(scenario.lane("pg1", "postgres", 50.0, "absent").leads("pg2", 53.0))
     assert found.analysis.root.code == "postgres_stopped_by_hand"
     assert duration in found.sentence
+
+
+def test_open_sessions_of_a_smart_shutdown_are_no_outage() -> None:
+    scenario = fail_over(record(serving(), "pg1", 20.0, "shutdown"))
+    refusal, failover = record(scenario, "pg2", 53.2).incidents()
+    assert refusal.outage is None
+    assert failover.outage.prelude is None
+
+
+def test_a_read_only_primary_is_reported_with_its_reason() -> None:
+    reason = because("PRIMARY_READ_ONLY").model_dump(mode="json")
+    scenario = record(
+        serving(), "pg1", 20.0, "read_only", state="stalled", reason=reason
+    )
+    found = explain(record(scenario, "pg1", 32.0))
+    assert "accepted no writes for about 12.0 s" in found.sentence
+    assert "default_transaction_read_only" in found.sentence
 
 
 def test_connection_limit_is_reported_but_is_no_outage() -> None:
