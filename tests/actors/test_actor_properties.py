@@ -124,6 +124,7 @@ from regnal.messages.requests import (
     ScheduledRestartChanged,
 )
 from regnal.messages.risks import RisksChecked
+from regnal.messages.service import ConfirmationChanged, ServiceChanged
 from regnal.messages.settings import ConfigurationRejected, PermanentSlot
 from regnal.messages.slots import (
     LogicalSlotsCompared,
@@ -291,6 +292,16 @@ ANYTHING: tuple[Message, ...] = (
     StartDelayed(reason=because("START_SLOW")),
     OperationDelayed(reason=because("SLOW_STOP")),
     LoginChecked(postmaster_pid=1, error="FATAL", affects_every_client=True),
+    ServiceChanged(
+        state="stalled",
+        obstacle="standbys",
+        reason=REASON,
+        former_seen_ago=3,
+        first_seen_ago=2,
+    ),
+    ConfirmationChanged(
+        standby="pg2", state="silent", former_seen_ago=3, first_seen_ago=2
+    ),
     IntentDelayed(intent="follow_leader", reason=because("WAITING_FOR_LEADER")),
     StoreWentBack(before=StorePosition(revision=9), now=StorePosition(revision=4)),
     FollowLeader(upstream=None, check_divergence=False, reason=REASON),

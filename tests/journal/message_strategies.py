@@ -2,7 +2,7 @@
 
 import types
 from functools import partial
-from typing import Annotated, Any, Literal, Union, get_args, get_origin
+from typing import Annotated, Any, Literal, TypeAliasType, Union, get_args, get_origin
 
 from hypothesis import strategies as st
 from pydantic import BaseModel
@@ -40,6 +40,8 @@ def values(annotation: Any, floats=_ANY_FLOATS) -> st.SearchStrategy[Any]:
     simple = floats if annotation is float else _SIMPLE.get(annotation)
     if simple is not None:
         return simple
+    if isinstance(annotation, TypeAliasType):
+        return values_of(annotation.__value__)
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin is Annotated:
         return values_of(arguments[0])

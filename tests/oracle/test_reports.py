@@ -125,4 +125,4 @@ def test_each_check_notices_another_truth(tmp_path):
     assert kinds(without_any_commits=[Period(5, 35), gap]) == {"missed wait"}
     assert kinds(lasting=[LastingFault("stall", "pg1", gap)]) == {"unnamed fault"}
     assert kinds(two_primaries=[gap], is_synchronous=False) == {"missed primary"}
-    assert kinds(streams={}) == {"false phase"}
+    assert kinds(leases=dict.fromkeys(NAMES, ())) == {"false phase"}

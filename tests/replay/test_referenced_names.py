@@ -22,6 +22,7 @@ from regnal.actors.election.rules import (
     UNEVENTFUL,
 )
 from regnal.actors.rule_list import RuleResult, first_that_applies, known_as
+from regnal.actors.sync_standby_manager.actor import RULES as SYNC_RULES
 from regnal.messages.base import Message, kind_of
 from regnal.messages.registry import MESSAGE_TYPES
 from regnal.replay.evidence.decoding import FACT_TYPES
@@ -34,7 +35,9 @@ from regnal.replay.explain.outage_report import END_OF_OUTAGE, FINAL_FAILURE_TYP
 FORMER_RULES: frozenset[str] = frozenset()
 
 RULE_NAMES = {rule.__name__ for rule in RULES} | {AWAITING_INITIAL_STATE} | FORMER_RULES
-DECISIONS = {f"election/{name}" for name in RULE_NAMES}
+DECISIONS = {f"election/{name}" for name in RULE_NAMES} | {
+    f"sync_standby_manager/{rule.__name__}" for rule in SYNC_RULES
+}
 
 DECODING_LAYER = {
     "record_scan",

@@ -196,7 +196,7 @@ def test_report_says_why_no_standby_took_over_early(tmp_path):
     assert "MB of the leader's WAL" in " ".join(output.split())
 
 
-def test_outage_of_an_unheard_leader_is_counted_from_its_last_heartbeat(tmp_path):
+def test_outage_of_an_unheard_leader_includes_the_wait_of_its_commits(tmp_path):
     """Its commits wait for the standbys before it steps down."""
     simulate(
         RunSpec(NAMES, 1, (parse_fault("35 cut_off @primary 8"),), TAKEOVER),
@@ -204,5 +204,5 @@ def test_outage_of_an_unheard_leader_is_counted_from_its_last_heartbeat(tmp_path
     )
     found = Investigation({name: tmp_path / name for name in NAMES})
     outage = latest(found).outage
-    assert outage.certainty == "at_most"
+    assert outage.standby_wait > 1
     assert outage.seconds > TAKEOVER["takeover_after"]
