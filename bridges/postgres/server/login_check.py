@@ -5,8 +5,8 @@ shared memory files have been deleted. Only a login reveals such a fault. The ch
 replaces the shared session if that was closed. A primary is checked every second, unless it
 logs each connection or has hardly any left.
 
-Every `CHECK_INTERVAL`, the new session also asks whether the configuration files could be reloaded. That query marks
-changed parameters as pending in its session, so the monitor cannot run it.
+Every `CHECK_INTERVAL`, the new session also asks whether the configuration files could be reloaded.
+That query marks changed parameters as pending in its session, so the monitor cannot run it.
 
 Open sessions also keep working during a smart shutdown, which postmaster.pid reveals.
 """
