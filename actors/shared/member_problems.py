@@ -12,7 +12,7 @@ from regnal.actors.shared.upgrade import (
     stops_the_leader,
 )
 from regnal.messages.availability import (
-    HANG_DESCRIPTIONS,
+    hang_reason,
 )
 from regnal.messages.operations import (
     Phase,
@@ -33,7 +33,7 @@ def find_problem(own: MemberStatus) -> Reason | None:
     if own.full_disk is not None:
         return because("DISK_FULL", directory=own.full_disk)
     if own.clients_miss is not None:
-        return because("CLIENTS_WAIT", step=HANG_DESCRIPTIONS[own.clients_miss])
+        return hang_reason(own.clients_miss)
     recorded = own.service.obstructed
     if recorded and recorded.obstacle == "hang":
         # Other members take `CLIENTS_WAIT` for a failure, which needs longer proof.
