@@ -126,3 +126,11 @@ def test_each_check_notices_another_truth(tmp_path):
     assert kinds(lasting=[LastingFault("stall", "pg1", gap)]) == {"unnamed fault"}
     assert kinds(two_primaries=[gap], is_synchronous=False) == {"missed primary"}
     assert kinds(leases=dict.fromkeys(NAMES, ())) == {"false phase"}
+
+
+def test_the_replication_phase_needs_a_standby_that_streamed(tmp_path):
+    """Only a failover without a wait for commits has that phase."""
+    _, truth = observe(run_of(MODES[0], "40 kill_host @primary 10"), tmp_path)
+    other = type(truth)(**vars(truth) | {"streams": {}})
+    findings = check_views(tmp_path, [View("all", NAMES, truth.end)], other)
+    assert {one.kind for one in findings} == {"false phase"}
