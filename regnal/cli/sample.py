@@ -50,11 +50,12 @@ tools that read JSON numbers as floats.
 RECOMMENDED_SETTINGS: Mapping[str, Any] = {
     "synchronous_mode": "quorum",
     "takeover_after": TAKEOVER_AFTER,
+    "failsafe_mode": True,
     "maximum_lag_on_failover": NO_LAG_LIMIT,
 }
-"""Recommended settings for a new cluster: a failover loses no acknowledged commit, and
+"""Recommended settings for a new cluster: a failover loses no acknowledged commit,
 standbys replace a failed leader without waiting for its lease to expire, even during a bulk
-load.
+load, and a DCS outage alone stops no writes.
 """
 
 

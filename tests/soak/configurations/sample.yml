@@ -17,6 +17,7 @@ bootstrap:
     maximum_lag_on_failover: 1000000000000000
     synchronous_mode: quorum
     takeover_after: 2
+    failsafe_mode: true
     postgresql:
       use_pg_rewind: true
       use_slots: true
