@@ -23,6 +23,11 @@ class Clients:
         outcomes = self._outcomes(kind, since)
         return next((at for at, outcome in outcomes if outcome == member), None)
 
+    def commits(self, kind: str) -> list[float]:
+        """Return the times of all of the client's commits."""
+        outcomes = self._outcomes(kind, 0.0)
+        return [at for at, outcome in outcomes if not outcome.startswith("error")]
+
     def errors(self, kind: str, since: float) -> list[str]:
         outcomes = self._outcomes(kind, since)
         return [outcome for _, outcome in outcomes if outcome.startswith("error")]

@@ -50,7 +50,7 @@ def missing_programs() -> list[str]:
 
 
 class ApplicationHost:
-    """A host beside a lab with TLS. `cleanup` ends its programs."""
+    """A host beside a lab. `cleanup` ends its programs."""
 
     def __init__(self, lab: Lab, cleanup: contextlib.ExitStack) -> None:
         self.lab = lab
@@ -86,10 +86,14 @@ class ApplicationHost:
     def start_haproxy(self) -> subprocess.Popen[bytes]:
         """Return the master process."""
         member = self.lab.scenario.members[0]
+        text = CONFIGURATION.read_text()
+        if len(self.lab.scenario.members) == 2:
+            text = re.sub(r".*member3.*\n", "", text)
+        if not Path(self._authority).exists():
+            text = re.sub(r".*default-server check-ssl.*\n", "", text)
         shipped = self._write(
             "shipped.cfg",
-            CONFIGURATION.read_text()
-            .replace(":5432", f":{member.postgres_port}")
+            text.replace(":5432", f":{member.postgres_port}")
             .replace("port 8008", f"port {member.rest_port}")
             .replace("/etc/ssl/regnal.crt", self._authority),
         )

@@ -144,25 +144,22 @@ def longest_outage(
 
     If no acknowledgment follows, the gap ends at `until`.
     """
-    return max(_write_gaps(history, since, until), key=lambda gap: gap.seconds)
-
-
-def total_outage(
-    history: Iterable[ClientOperation], since: float, until: float
-) -> float:
-    """Return the sum of the longest gap and all others of at least `NOTICEABLE_GAP`."""
-    *others, longest = sorted(gap.seconds for gap in _write_gaps(history, since, until))
-    return longest + sum(gap for gap in others if gap >= NOTICEABLE_GAP)
-
-
-def _write_gaps(
-    history: Iterable[ClientOperation], since: float, until: float
-) -> list[WriteGap]:
-    ends = sorted(
+    commits = (
         one.ended
         for one in history
         if one.kind == "append" and one.result == "acknowledged"
     )
+    return max(_write_gaps(commits, since, until), key=lambda gap: gap.seconds)
+
+
+def total_outage(commits: Iterable[float], since: float, until: float) -> float:
+    """Return the sum of the longest gap and all others of at least `NOTICEABLE_GAP`."""
+    *others, longest = sorted(gap.seconds for gap in _write_gaps(commits, since, until))
+    return longest + sum(gap for gap in others if gap >= NOTICEABLE_GAP)
+
+
+def _write_gaps(commits: Iterable[float], since: float, until: float) -> list[WriteGap]:
+    ends = sorted(commits)
     before = ends[: bisect_right(ends, since)][-1:] or [since]
     within = [end for end in ends if since < end <= until]
     after = ends[bisect_right(ends, until) :][:1] or [until]

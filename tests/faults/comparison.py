@@ -3,55 +3,71 @@
 Example: `python -m tests.faults.comparison --patroni .venv-peer/bin/patroni`
 
 Both products run on varied hosts with the configuration that Regnal recommends for a new
-cluster and the default timings, with two and three members, with and without `failsafe_mode`. Each round's result
+cluster and the default timings, with two and three members. The figures are those of an
+application behind the manual's HAProxy. Each round's result
 is a file in the results directory, and a round that has one is skipped. An interrupted
 comparison therefore resumes, and another `--seed` adds a second round to each figure.
 """
 
 import argparse
+import contextlib
 import itertools
 import signal
 import sys
-from collections.abc import Sequence
+import time
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from benchmarks.cluster import DEFAULT_TIMINGS
 from regnal.cli.sample import RECOMMENDED_SETTINGS
+from tests.applications.clients import TABLE, Clients
+from tests.applications.host import ApplicationHost
+from tests.faults.checkers import total_outage
 from tests.faults.comparison_table import (
     FAILSAFE_MODES,
     MEMBER_COUNTS,
     PRODUCTS,
     Cell,
+    Measurement,
     Results,
     format_table,
 )
 from tests.faults.context import InjectedFault
 from tests.faults.fault_catalog import fault_by_name
-from tests.faults.lab import SHORT_TIMINGS
-from tests.faults.rounds import TABLE_HEADER, format_round, running
+from tests.faults.lab import SHORT_TIMINGS, Lab
+from tests.faults.rounds import TABLE_HEADER, FaultRun, format_round, running
 from tests.servers.variations import Variation, is_available
 
 RESULTS = Path("/tmp/regnal-comparison")
 
 FAULTS = {
+    "postmaster killed": "PostgreSQL is killed on the leader",
+    "host killed": "the leader's host is lost",
+    "leader and etcd leader killed": "the same, and it ran etcd's leader",
     "standby's host killed": "a synchronous standby's host is lost",
     "standby and etcd leader killed": "the same, and it ran etcd's leader",
-    "leader and etcd leader killed": "the leader's host is lost, and it ran etcd's leader",
-    "leader cut from DCS": "only the leader cannot reach etcd, for 38 s",
-    "two DCS nodes killed": "etcd has no majority for 30 s",
-    "DCS and standby's daemon killed": "the same for 12 s, and a standby's daemon is killed",
     "host stopped 1.7 s": "the leader's host freezes for 1.7 s",
     "host stopped 4 s": "the leader's host freezes for 4 s",
-    "leader parted 4 s": "the leader's network fails for 4 s",
-    "rolling reboot": "all members' hosts are rebooted in turn",
-    "UDP blocked": "a firewall starts to drop UDP",
-    "UDP blocked, host killed": "the same, and the leader's host is lost",
-    "UDP translated, host killed": "UDP passes through NAT, and the leader's host is lost",
     "daemon killed": "the leader's daemon is killed",
     "daemon frozen": "the leader's daemon is frozen",
+    "rolling reboot": "all members' hosts are rebooted in turn",
+    "leader parted 4 s": "the leader's network fails for 4 s",
+    "leader's link loses 40%": "the leader's link loses 40% of its packets for 30 s",
+    "replication dropped": "a firewall drops only replication for 35 s",
+    "leader cut from DCS": "only the leader cannot reach etcd, for 38 s",
+    "DCS slowed by 3 s": "each request to etcd takes 6 s, for 30 s",
+    "DCS disks stall": "etcd's disks stall for 30 s",
+    "two DCS nodes killed": "etcd has no majority for 30 s",
+    "DCS and standby's daemon killed": "the same for 12 s, and a standby's daemon is killed",
+    "UDP blocked, host killed": "UDP is blocked, and the leader's host is lost",
+    "data directory given away": "the leader's data directory is unreadable for 30 s",
+    "disk full": "the leader's disk is full for 35 s",
+    "disk stuck": "the leader's disk hangs for 40 s",
 }
 """The faults in the order in which they run, with their descriptions."""
+
+KINDS = ("busy", "new")
 
 OMITTED = frozenset(
     {Variation.DCS_LATENCY, Variation.LOST_AND_FOUND, Variation.FULL_CONNECTIONS}
@@ -75,8 +91,8 @@ def run_cell(
 ) -> None:
     """Run the rounds that have no result yet. Replace a cluster that does not recover."""
     while missing := [name for name in faults if not results.has(cell, name, seed)]:
-        print(f"{cell.name}\n{TABLE_HEADER}", file=sys.stderr)  # noqa: T201
-        with running(
+        print(f"{cell.name}\napplication {TABLE_HEADER}", file=sys.stderr)  # noqa: T201
+        cluster = running(
             "sync",
             seed,
             results.directory / cell.name / f"evidence-{seed}",
@@ -88,16 +104,41 @@ def run_cell(
             variations=set(filter(is_available, Variation)) - OMITTED,
             member_count=cell.member_count,
             failsafe=cell.failsafe == "on",
-            may_be_slow=False,
             timings=DEFAULT_TIMINGS,
-        ) as run:
+        )
+        with cluster as run, _running_application(run.lab) as clients:
             for name in missing:
                 run.reseed(f"{seed} {name}")
-                one = run.run_round(_for_default_timings(fault_by_name(name)))
+                one = _measure(run, clients, _for_default_timings(fault_by_name(name)))
                 results.save(cell, seed, one)
-                print(format_round(one), file=sys.stderr)  # noqa: T201
-                if one.recovered is None:
+                text = f"{one.outage:>9.1f} s {format_round(one.round)}"
+                print(text, file=sys.stderr)  # noqa: T201
+                if one.round.recovered is None:
                     break
+
+
+@contextlib.contextmanager
+def _running_application(lab: Lab) -> Iterator[Clients]:
+    with contextlib.ExitStack() as cleanup:
+        lab.scenario.sql(lab.scenario.leader(), TABLE)
+        host = ApplicationHost(lab, cleanup)
+        host.start_haproxy()
+        dsn = host.recipe("HAProxy", "text").replace("dbname=app", "dbname=postgres")
+        yield host.run_libpq("clients", dsn)
+
+
+def _measure(run: FaultRun, clients: Clients, fault: InjectedFault) -> Measurement:
+    """Take the worse of a client that keeps its session and one that opens new ones."""
+    since = time.monotonic()
+    run.lab.scenario.wait(
+        "the application",
+        lambda: all(max(clients.commits(kind), default=0) > since for kind in KINDS),
+    )
+    since = time.monotonic()
+    one = run.run_round(fault)
+    until = time.monotonic()
+    outages = [total_outage(clients.commits(kind), since, until) for kind in KINDS]
+    return Measurement(max(outages), one)
 
 
 def main() -> None:
@@ -119,10 +160,12 @@ def main() -> None:
     )
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--table", action="store_true", help="run no rounds")
+    parser.add_argument(
+        "--failsafe", choices=FAILSAFE_MODES, default="on", help="default: %(default)s"
+    )
     only = parser.add_argument_group("run only these rounds (each is repeatable)")
     only.add_argument("--product", action="append", choices=PRODUCTS)
     only.add_argument("--members", action="append", type=int, choices=MEMBER_COUNTS)
-    only.add_argument("--failsafe", action="append", choices=FAILSAFE_MODES)
     only.add_argument("--fault", action="append", choices=FAULTS, metavar="NAME")
     options = parser.parse_args()
     products = () if options.table else options.product or PRODUCTS
@@ -130,12 +173,10 @@ def main() -> None:
         parser.error(f"--patroni: {options.patroni} does not exist; run `make servers`")
     results, faults = Results(options.results), options.fault or list(FAULTS)
     # The products alternate, so that both see a similar load.
-    for count, mode, product in itertools.product(
-        options.members or MEMBER_COUNTS, options.failsafe or FAILSAFE_MODES, products
-    ):
-        cell = Cell(product, count, mode)
+    for count, product in itertools.product(options.members or MEMBER_COUNTS, products):
+        cell = Cell(product, count, options.failsafe)
         run_cell(cell, faults, options.seed, results, options.patroni)
-    print(format_table(results, FAULTS))  # noqa: T201
+    print(format_table(results, FAULTS, options.failsafe))  # noqa: T201
 
 
 if __name__ == "__main__":

@@ -31,6 +31,16 @@ class Cell:
 
 
 @dataclass(frozen=True)
+class Measurement:
+    """What one round cost the application."""
+
+    outage: float
+    """Seconds without a commit, in all."""
+
+    round: FaultRound
+
+
+@dataclass(frozen=True)
 class Results:
     """A directory with one JSON file for each cell, fault and seed."""
 
@@ -39,38 +49,38 @@ class Results:
     def has(self, cell: Cell, fault: str, seed: int) -> bool:
         return self._file(cell, fault, seed).exists()
 
-    def save(self, cell: Cell, seed: int, one: FaultRound) -> None:
-        file = self._file(cell, one.fault, seed)
+    def save(self, cell: Cell, seed: int, one: Measurement) -> None:
+        file = self._file(cell, one.round.fault, seed)
         file.parent.mkdir(parents=True, exist_ok=True)
         partial = file.with_suffix(".partial")
         partial.write_text(json.dumps(asdict(one), indent=1))
         partial.replace(file)
 
-    def rounds(self, cell: Cell, fault: str) -> list[FaultRound]:
+    def rounds(self, cell: Cell, fault: str) -> list[Measurement]:
         pattern = self._file(cell, fault, "*")
         files = sorted(pattern.parent.glob(pattern.name))
-        return [FaultRound(**json.loads(file.read_text())) for file in files]
+        documents = [json.loads(file.read_text()) for file in files]
+        return [
+            Measurement(one["outage"], FaultRound(**one["round"])) for one in documents
+        ]
 
     def _file(self, cell: Cell, fault: str, seed: int | str) -> Path:
         name = "-".join(fault.replace(",", "").replace("'", "").split())
         return self.directory / cell.name / f"{name}.{seed}.json"
 
 
-def format_table(results: Results, faults: Mapping[str, str]) -> str:
+def format_table(results: Results, faults: Mapping[str, str], failsafe: str) -> str:
     """Return the table, and a line on the load. `faults` maps names to descriptions."""
-    columns = list(itertools.product(MEMBER_COUNTS, FAILSAFE_MODES))
-    titles = [f"{count} members, failsafe {mode}" for count, mode in columns]
-    rows = [["Fault", *titles, "`--fault`"], ["---"] * (len(columns) + 2)]
+    rows = [["Fault", *(f"{count} members" for count in MEMBER_COUNTS)]]
+    rows.append(["---"] * len(rows[0]))
     loads: list[float] = []
     for fault, description in faults.items():
         pairs = [
-            [results.rounds(Cell(product, *column), fault) for product in PRODUCTS]
-            for column in columns
+            [results.rounds(Cell(one, count, failsafe), fault) for one in PRODUCTS]
+            for count in MEMBER_COUNTS
         ]
-        rows.append(
-            [description, *itertools.starmap(_format_pair, pairs), f"`{fault}`"]
-        )
-        loads += [one.load for pair in pairs for rounds in pair for one in rounds]
+        rows.append([description, *itertools.starmap(_format_pair, pairs)])
+        loads += [one.round.load for pair in pairs for some in pair for one in some]
     lines = [f"| {' | '.join(row)} |" for row in rows]
     if loads:
         lines.append(
@@ -80,23 +90,23 @@ def format_table(results: Results, faults: Mapping[str, str]) -> str:
     return "\n".join(lines)
 
 
-def _format_pair(regnal: Sequence[FaultRound], patroni: Sequence[FaultRound]) -> str:
+def _format_pair(regnal: Sequence[Measurement], patroni: Sequence[Measurement]) -> str:
     """Return both products' figures, in bold if Regnal exceeds the tolerance."""
     text = f"{_format_rounds(regnal)} / {_format_rounds(patroni)}"
     is_worse = regnal and patroni and _cost(regnal) > _cost(patroni) + TOLERANCE
     return f"**{text}**" if is_worse else text
 
 
-def _cost(rounds: Sequence[FaultRound]) -> float:
-    return median(one.total_outage for one in rounds)
+def _cost(rounds: Sequence[Measurement]) -> float:
+    return median(one.outage for one in rounds)
 
 
-def _format_rounds(rounds: Sequence[FaultRound]) -> str:
+def _format_rounds(rounds: Sequence[Measurement]) -> str:
     if not rounds:
         return "\N{EN DASH}"
-    outages = sorted(one.total_outage for one in rounds)
+    outages = sorted(one.outage for one in rounds)
     ends = dict.fromkeys(f"{seconds:.1f}" for seconds in (outages[0], outages[-1]))
-    return " ".join([" to ".join(ends), *_marks(rounds)])
+    return " ".join([" to ".join(ends), *_marks([one.round for one in rounds])])
 
 
 def _marks(rounds: Sequence[FaultRound]) -> Iterator[str]:

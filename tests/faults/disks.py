@@ -1,4 +1,4 @@
-"""A separate disk for each member, which can be filled or frozen.
+"""A separate disk for each member and one for the DCS, which can be filled or frozen.
 
 Pass `disks.prepare` to `running_lab` to put a member's data, journal and log on it. The
 disk is two loop-mounted files, so that the journal's volume can also fill up alone.
@@ -36,6 +36,10 @@ class MemberDisks:
         member.journal.mkdir()
         self._mount(member.journal, member.directory.with_suffix(".journal-disk"))
 
+    def prepare_dcs(self, folder: Path) -> None:
+        """Mount a new disk on the directory that all DCS servers write to."""
+        self._mount(folder, folder.with_suffix(".disk"))
+
     def _mount(self, mount_point: Path, image: Path) -> None:
         with image.open("wb") as file:
             file.truncate(SIZE)
@@ -45,9 +49,9 @@ class MemberDisks:
         (mount_point / "lost+found").rmdir()
         mount_point.chmod(0o755)
 
-    def freeze(self, member: DemoMember) -> None:
-        """Block all writes to the member's disk."""
-        for mount_point in (member.directory, member.journal):
+    def freeze(self, *mount_points: Path) -> None:
+        """Block all writes to these disks."""
+        for mount_point in mount_points:
             self._frozen.add(mount_point)
             _run("fsfreeze", "--freeze", str(mount_point))
 

@@ -73,6 +73,10 @@ def drop_some_packets(context: FaultContext) -> None:
         host.start_packet_loss(0.1)
 
 
+def drop_many_packets_of_the_leader(context: FaultContext) -> None:
+    context.lab.hosts[context.leader().name].start_packet_loss(0.4)
+
+
 def drop_packets_and_kill_host(context: FaultContext) -> None:
     drop_some_packets(context)
     hold_for(context.rng.uniform(1, 8))
@@ -246,8 +250,13 @@ def kill_dcs(count: int) -> Callable[[FaultContext], None]:
     return kill
 
 
-def slow_dcs(context: FaultContext) -> None:
-    context.lab.etcd.delay(0.9)
+def slow_dcs(seconds: float) -> Callable[[FaultContext], None]:
+    """Return a fault that delays each request to etcd, and each response."""
+
+    def delay(context: FaultContext) -> None:
+        context.lab.etcd.delay(seconds)
+
+    return delay
 
 
 def slow_api_server(context: FaultContext) -> None:
@@ -271,7 +280,12 @@ def jump_all_clocks(context: FaultContext) -> None:
 
 
 def freeze_disk(context: FaultContext) -> None:
-    context.disks.freeze(context.leader())
+    leader = context.leader()
+    context.disks.freeze(leader.directory, leader.journal)
+
+
+def freeze_dcs_disks(context: FaultContext) -> None:
+    context.disks.freeze(context.lab.directory / "dcs")
 
 
 def fill_disk(context: FaultContext) -> None:
@@ -338,6 +352,13 @@ FAULTS: tuple[InjectedFault, ...] = (
     InjectedFault("standby cloned, host killed", kill_host_while_cloning, 28, LOST),
     InjectedFault("hosts killed in turn", kill_hosts_in_turn, 28, LOST),
     InjectedFault("every tenth packet is lost", drop_some_packets, 25, ANY_CAUSE),
+    InjectedFault(
+        "leader's link loses 40%",
+        drop_many_packets_of_the_leader,
+        20,
+        ANY_CAUSE,
+        cuts_clients=True,
+    ),
     InjectedFault("packets lost, host killed", drop_packets_and_kill_host, 28, LOST),
     InjectedFault("leader parted from all", isolate_leader, 28, CUT, cuts_clients=True),
     InjectedFault("leader parted 4 s", isolate_leader, 4, ANY_CAUSE, cuts_clients=True),
@@ -381,7 +402,9 @@ FAULTS: tuple[InjectedFault, ...] = (
     InjectedFault("two DCS nodes stopped", stop_dcs(2), 25, DOWN, EXTERNAL_DCS),
     InjectedFault("one DCS node killed", kill_dcs(1), 12, ANY_CAUSE, EXTERNAL_DCS),
     InjectedFault("two DCS nodes killed", kill_dcs(2), 20, DOWN, EXTERNAL_DCS),
-    InjectedFault("DCS slowed by 0.9 s", slow_dcs, 25, ANY_CAUSE, ETCD),
+    InjectedFault("DCS slowed by 0.9 s", slow_dcs(0.9), 25, ANY_CAUSE, ETCD),
+    InjectedFault("DCS slowed by 3 s", slow_dcs(3), 20, ANY_CAUSE, ETCD),
+    InjectedFault("DCS disks stall", freeze_dcs_disks, 20, ANY_CAUSE, ETCD),
     InjectedFault(
         "API server slowed by 1 s", slow_api_server, 25, ANY_CAUSE, KUBERNETES
     ),

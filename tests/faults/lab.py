@@ -194,6 +194,7 @@ def running_lab(
     *,
     synchronous: bool = False,
     prepare: Callable[[DemoMember], None] = lambda member: None,
+    prepare_dcs: Callable[[Path], None] = lambda folder: None,
     may_be_slow: bool = False,
     program: str | None = None,
     variations: Collection[Variation] = (),
@@ -218,6 +219,8 @@ def running_lab(
         names = [f"pg{number}" for number in range(1, member_count + 1)]
         hosts = {name: network.add(name) for name in names}
         certificates = Certificates.create(directory, hosts.values()) if tls else None
+        (directory / "dcs").mkdir()
+        prepare_dcs(directory / "dcs")
         servers = _dcs_servers(
             dcs, directory / "dcs", network, variations, may_be_slow=may_be_slow
         )
@@ -298,7 +301,6 @@ def _dcs_servers(
     assert all(supports(dcs, one) for one in variations), "this needs etcd"
     if dcs == "raft":
         return None
-    folder.mkdir()
     hosts = list(network.hosts) if Variation.COLOCATED_DCS in variations else []
     hosts += [network.add(f"dcs{number}") for number in (1, 2, 3)[len(hosts) :]]
     if callable(dcs):

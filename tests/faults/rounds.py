@@ -49,7 +49,6 @@ from tests.faults.checkers import (
     overlaps,
     phantom_rows,
     stale_reads,
-    total_outage,
 )
 from tests.faults.context import FaultContext, InjectedFault
 from tests.faults.disks import member_disks
@@ -114,9 +113,6 @@ class FaultRound:
     outage: float = 0.0
     """The longest time without an acknowledged row, in seconds."""
 
-    total_outage: float = 0.0
-    """The sum of all such times."""
-
     load: float = 0.0
     """The machine's one-minute load average at the end of the fault."""
 
@@ -166,7 +162,7 @@ class FaultRun:
         *,
         keep: bool = False,
     ) -> None:
-        self._lab = lab
+        self.lab = lab
         self._context = context
         self._mode = mode
         self._evidence = evidence
@@ -181,14 +177,14 @@ class FaultRun:
 
     @contextlib.contextmanager
     def workload(self) -> Iterator[None]:
-        cluster = self._lab.cluster
-        self._lab.scenario.sql(self._lab.scenario.leader(), TABLES)
+        cluster = self.lab.cluster
+        self.lab.scenario.sql(self.lab.scenario.leader(), TABLES)
         arguments = {
             "servers": {
                 member.name: cluster.connection_string_to(member)
                 for member in cluster.members
             },
-            "history": str(self._lab.directory / "history.jsonl"),
+            "history": str(self.lab.directory / "history.jsonl"),
         }
         process = subprocess.Popen(
             [sys.executable, "-m", "tests.faults.workload"],
@@ -210,15 +206,15 @@ class FaultRun:
         self._context.rng.seed(seed)
 
     def run_round(self, fault: InjectedFault) -> FaultRound:
-        self._lab.scenario.wait("a healthy cluster", self._is_healthy, RECOVERY_LIMIT)
+        self.lab.scenario.wait("a healthy cluster", self._is_healthy, RECOVERY_LIMIT)
         self._allow_rebuilding(is_allowed=fault.may_rebuild)
         hold_for(WARM_UP)
         started, started_wall = time.monotonic(), time.time()
-        leader = self._lab.scenario.leader()
+        leader = self.lab.scenario.leader()
         one = FaultRound(len(self.rounds) + 1, fault.name, self._mode, leader.name)
         self.rounds.append(one)
         self._context.promoted_by_hand = self._context.at_risk_since = None
-        with watching_status(self._lab.cluster) as samples:
+        with watching_status(self.lab.cluster) as samples:
             ended = self._inject_and_recover(one, fault)
         self._check(one, started, started_wall)
         if investigation := self._investigate(started_wall):
@@ -240,11 +236,11 @@ class FaultRun:
             self._context.clear_faults()
         ended, one.load = time.monotonic(), os.getloadavg()[0]
         try:
-            self._lab.scenario.wait("recovery", self._is_healthy, RECOVERY_LIMIT)
+            self.lab.scenario.wait("recovery", self._is_healthy, RECOVERY_LIMIT)
             one.recovered = time.monotonic() - ended
             # Some effects of a fault appear only after the first recovery.
             hold_for(self.stable_for)
-            self._lab.scenario.wait("recovery", self._is_healthy, RECOVERY_LIMIT)
+            self.lab.scenario.wait("recovery", self._is_healthy, RECOVERY_LIMIT)
         except DemoFailed as error:
             one.problems.append(
                 f"the cluster did not recover: {str(error).splitlines()[0]}"
@@ -256,13 +252,13 @@ class FaultRun:
         if is_allowed != self._may_rebuild:
             self._may_rebuild = is_allowed
             setting = f"{REBUILD}={str(is_allowed).lower()}"
-            self._lab.scenario.ctl("edit-config", "--force", "-s", setting)
+            self.lab.scenario.ctl("edit-config", "--force", "-s", setting)
 
     def _is_healthy(self) -> bool:
         """Return True if all members are up and a row was acknowledged in the last
         second.
         """
-        if not self._lab.cluster.is_complete():
+        if not self.lab.cluster.is_complete():
             return False
         recent = self._history.catch_up()[-200:]
         now = time.monotonic()
@@ -290,7 +286,6 @@ class FaultRun:
         one.acknowledged = sum(op.result == "acknowledged" for op in appends)
         one.unknown = sum(op.result == "unknown" for op in appends)
         one.outage = longest_outage(history, started, now).seconds
-        one.total_outage = total_outage(history, started, now)
         for found in find_split_brains(recent):
             one.problems.append(
                 f"{found.old} acknowledged {found.writes} writes up to "
@@ -303,13 +298,13 @@ class FaultRun:
         self._check_logs(one, started_wall)
 
     def _check_rows(self, one: FaultRound) -> None:
-        leader = self._lab.cluster.leader()
+        leader = self.lab.cluster.leader()
         if leader is None:
             return
         one.successor = leader.name if leader.name != one.leader else ""
         until = time.monotonic()
         with contextlib.suppress(psycopg2.Error):
-            rows = self._lab.scenario.sql(leader, ROWS)
+            rows = self.lab.scenario.sql(leader, ROWS)
             present = frozenset(int(row[0]) for row in rows)
             history = [op for op in self._history.catch_up() if op.ended < until]
             newly_lost = set(lost_rows(history, present)) - self._known_lost
@@ -369,7 +364,7 @@ class FaultRun:
                 f"{overlap.until - overlap.since:.3f} s"
             )
         # An incident's last record can precede the fault by a cycle.
-        earliest = since - self._lab.timings.loop_wait - 1
+        earliest = since - self.lab.timings.loop_wait - 1
         outages = [
             incident
             for incident in investigation.list_incidents()
@@ -412,7 +407,7 @@ class FaultRun:
         elif fault.cuts_clients and self._mode == "async":
             excuse = "clients_cut_off"
         one.note(check_reports(outages, reports, stalls=stalls, excuse=excuse))
-        one.note(check_verdicts(outages, samples, self._lab.timings))
+        one.note(check_verdicts(outages, samples, self.lab.timings))
         one.note(check_health(history, samples))
         if fault.reported_as is not None:
             one.note(check_lasting_fault(fault.reported_as, fault.seconds, incidents))
@@ -434,7 +429,7 @@ class FaultRun:
                     )
             with contextlib.suppress(OSError):
                 shutil.copy(member.log, kept)
-        shutil.copy(self._lab.directory / "history.jsonl", directory)
+        shutil.copy(self.lab.directory / "history.jsonl", directory)
         (directory / "round.json").write_text(json.dumps(asdict(one), indent=1))
         lines = (json.dumps(asdict(sample)) + "\n" for sample in samples)
         (directory / "status.jsonl").write_text("".join(lines))
@@ -470,6 +465,7 @@ def amend(member: DemoMember, document: Document) -> None:
         "log_rotation_size": "0",
         "log_rotation_age": "0",
         "log_checkpoints": "off",
+        "lab.member": member.name,
     }
 
 
@@ -524,6 +520,7 @@ def running(
             modify=amend_all,
             synchronous=mode == "sync",
             prepare=disks.prepare,
+            prepare_dcs=disks.prepare_dcs,
             may_be_slow=may_be_slow,
             member_count=member_count,
             program=program,

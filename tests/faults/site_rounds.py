@@ -75,7 +75,7 @@ class SiteRun(FaultRun):
         self._is_regnal = is_regnal
 
     def move_leader_to(self, site: str) -> None:
-        scenario = self._lab.scenario
+        scenario = self.lab.scenario
         scenario.wait("synchronous standbys", self._is_protected)
         if self._sites[scenario.leader().name] != site:
             name = next(m.name for m in scenario.members if self._sites[m.name] == site)
@@ -83,7 +83,7 @@ class SiteRun(FaultRun):
 
     def run_site_round(self, fault: SiteFault, *, has_dcs_leader: bool) -> SiteRound:
         """`has_dcs_leader` puts etcd's leader at the leader's site instead of another."""
-        lab = self._lab
+        lab = self.lab
         lab.scenario.wait("synchronous standbys", self._is_protected)
         site = self._sites[lab.scenario.leader().name]
         *_, dcs_leader = (
@@ -111,7 +111,7 @@ class SiteRun(FaultRun):
         if not self._is_healthy():
             return False
         leader = self._context.leader()
-        value = self._lab.etcd.ctl(
+        value = self.lab.etcd.ctl(
             "get", f"/service/{SCOPE}/sync", "--print-value-only"
         )
         sync = json.loads(value)
@@ -126,7 +126,7 @@ class SiteRun(FaultRun):
         return len(listed) == len(self._context.members) - 1
 
     def _inject(self, fault: SiteFault, leader: DemoMember) -> None:
-        lab = self._lab
+        lab = self.lab
         site = lab.network.sites[self._sites[leader.name]]
         match fault:
             case "host":
@@ -154,7 +154,7 @@ class SiteRun(FaultRun):
             )
             return rows >= PROOF_ROWS
 
-        self._lab.scenario.wait(
+        self.lab.scenario.wait(
             "a successor",
             lambda: has_successor() or time.monotonic() > since + FAULT_LIMIT,
         )

@@ -149,9 +149,9 @@ def test_outage_without_recovery_lasts_until_the_end() -> None:
 
 
 def test_total_outage_adds_the_noticeable_gaps() -> None:
-    history = [operation("append", at) for at in (1, 1.25, 4.25, 4.5, 6.5, 6.75)]
-    assert round(total_outage(history, since=1.1, until=6.7), 2) == 5.0
-    assert round(total_outage(history[:2], since=1.1, until=1.2), 2) == 0.25
+    commits = (1, 1.25, 4.25, 4.5, 6.5, 6.75)
+    assert total_outage(commits, since=1.1, until=6.7) == 5.0
+    assert total_outage(commits[:2], since=1.1, until=1.2) == 0.25
 
 
 def test_overlapping_writable_intervals_are_detected() -> None:

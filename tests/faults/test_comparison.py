@@ -6,16 +6,17 @@ from pathlib import Path
 import pytest
 
 from tests.faults import comparison
-from tests.faults.comparison_table import Cell, Results, format_table
+from tests.faults.comparison_table import Cell, Measurement, Results, format_table
 from tests.faults.fault_catalog import FAULTS
 from tests.faults.rounds import FaultRound
 
-REGNAL, PATRONI = Cell("regnal", 2, "off"), Cell("patroni", 2, "off")
-ROUND = FaultRound(1, "UDP blocked", "sync", "pg1", total_outage=2.0, recovered=1.0)
+REGNAL, PATRONI = Cell("regnal", 2, "on"), Cell("patroni", 2, "on")
+ROUND = FaultRound(1, "UDP blocked", "sync", "pg1", recovered=1.0)
+MEASURED = Measurement(2.0, ROUND)
 
 
 def first_figures(results: Results) -> str:
-    row = format_table(results, {ROUND.fault: "description"}).splitlines()[2]
+    row = format_table(results, {ROUND.fault: "description"}, "on").splitlines()[2]
     return row.split(" | ")[1]
 
 
@@ -32,16 +33,18 @@ def test_a_median_of_more_than_a_second_above_patroni_is_highlighted(
     tmp_path: Path, outages: tuple[float, ...], expected: str
 ) -> None:
     results = Results(tmp_path)
-    results.save(PATRONI, 1, ROUND)
+    results.save(PATRONI, 1, MEASURED)
     for seed, outage in enumerate(outages):
-        results.save(REGNAL, seed, replace(ROUND, total_outage=outage))
+        results.save(REGNAL, seed, Measurement(outage, ROUND))
     assert first_figures(results) == expected
 
 
 def test_failed_rounds_are_marked(tmp_path: Path) -> None:
     results = Results(tmp_path)
-    results.save(REGNAL, 1, replace(ROUND, recovered=None, problems=["timed out"]))
-    results.save(PATRONI, 1, replace(ROUND, problems=["two primaries"]))
+    unrecovered = replace(ROUND, recovered=None, problems=["timed out"])
+    unsafe = replace(ROUND, problems=["two primaries"])
+    results.save(REGNAL, 1, Measurement(2.0, unrecovered))
+    results.save(PATRONI, 1, Measurement(2.0, unsafe))
     assert first_figures(results) == "2.0 (no recovery) / 2.0 (unsafe)"
 
 
@@ -53,7 +56,7 @@ def test_a_round_with_a_result_is_not_repeated(
 
     monkeypatch.setattr(comparison, "running", running)
     results = Results(tmp_path)
-    results.save(REGNAL, 1, ROUND)
+    results.save(REGNAL, 1, MEASURED)
     comparison.run_cell(REGNAL, [ROUND.fault], 1, results, Path("patroni"))
     with pytest.raises(RuntimeError, match="a cluster was started"):
         comparison.run_cell(REGNAL, [ROUND.fault], 2, results, Path("patroni"))
