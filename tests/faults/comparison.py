@@ -25,12 +25,12 @@ from tests.applications.clients import TABLE, Clients
 from tests.applications.host import ApplicationHost
 from tests.faults.checkers import total_outage
 from tests.faults.comparison_table import (
-    FAILSAFE_MODES,
     MEMBER_COUNTS,
     PRODUCTS,
     Cell,
     Measurement,
     Results,
+    Tuning,
     format_table,
 )
 from tests.faults.context import InjectedFault
@@ -97,13 +97,13 @@ def run_cell(
             seed,
             results.directory / cell.name / f"evidence-{seed}",
             quorum=RECOMMENDED_SETTINGS["synchronous_mode"] == "quorum",
-            takeover_after=RECOMMENDED_SETTINGS["takeover_after"],
+            takeover_after=cell.tuning.takeover_after,
             lag_limit=RECOMMENDED_SETTINGS["maximum_lag_on_failover"],
             keep=True,
             program=str(patroni.absolute()) if cell.product == "patroni" else None,
             variations=set(filter(is_available, Variation)) - OMITTED,
             member_count=cell.member_count,
-            failsafe=cell.failsafe == "on",
+            failsafe=cell.tuning.failsafe,
             timings=DEFAULT_TIMINGS,
         )
         with cluster as run, _running_application(run.lab) as clients:
@@ -160,8 +160,12 @@ def main() -> None:
     )
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--table", action="store_true", help="run no rounds")
+    parser.add_argument("--no-failsafe", dest="failsafe", action="store_false")
     parser.add_argument(
-        "--failsafe", choices=FAILSAFE_MODES, default="on", help="default: %(default)s"
+        "--takeover-after",
+        type=float,
+        default=Tuning().takeover_after,
+        help="default: %(default)s",
     )
     only = parser.add_argument_group("run only these rounds (each is repeatable)")
     only.add_argument("--product", action="append", choices=PRODUCTS)
@@ -172,11 +176,12 @@ def main() -> None:
     if "patroni" in products and not options.patroni.is_file():
         parser.error(f"--patroni: {options.patroni} does not exist; run `make servers`")
     results, faults = Results(options.results), options.fault or list(FAULTS)
+    tuning = Tuning(options.failsafe, options.takeover_after)
     # The products alternate, so that both see a similar load.
     for count, product in itertools.product(options.members or MEMBER_COUNTS, products):
-        cell = Cell(product, count, options.failsafe)
+        cell = Cell(product, count, tuning)
         run_cell(cell, faults, options.seed, results, options.patroni)
-    print(format_table(results, FAULTS, options.failsafe))  # noqa: T201
+    print(format_table(results, FAULTS, tuning))  # noqa: T201
 
 
 if __name__ == "__main__":

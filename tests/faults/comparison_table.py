@@ -7,14 +7,22 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from statistics import median
 
+from regnal.cli.sample import RECOMMENDED_SETTINGS
 from tests.faults.rounds import FaultRound
 
 PRODUCTS = ("regnal", "patroni")
 MEMBER_COUNTS = (2, 3)
-FAILSAFE_MODES = ("off", "on")
 
 TOLERANCE = 1.0
 """Seconds that a fault may cost Regnal more than it costs Patroni."""
+
+
+@dataclass(frozen=True)
+class Tuning:
+    """The settings in which a run may differ from the sample."""
+
+    failsafe: bool = RECOMMENDED_SETTINGS["failsafe_mode"]
+    takeover_after: float = RECOMMENDED_SETTINGS["takeover_after"]
 
 
 @dataclass(frozen=True)
@@ -23,11 +31,13 @@ class Cell:
 
     product: str
     member_count: int
-    failsafe: str
+    tuning: Tuning
 
     @property
     def name(self) -> str:
-        return f"{self.product}-{self.member_count}-failsafe-{self.failsafe}"
+        failsafe = "on" if self.tuning.failsafe else "off"
+        after = self.tuning.takeover_after
+        return f"{self.product}-{self.member_count}-failsafe-{failsafe}-after-{after:g}"
 
 
 @dataclass(frozen=True)
@@ -69,14 +79,14 @@ class Results:
         return self.directory / cell.name / f"{name}.{seed}.json"
 
 
-def format_table(results: Results, faults: Mapping[str, str], failsafe: str) -> str:
+def format_table(results: Results, faults: Mapping[str, str], tuning: Tuning) -> str:
     """Return the table, and a line on the load. `faults` maps names to descriptions."""
     rows = [["Fault", *(f"{count} members" for count in MEMBER_COUNTS)]]
     rows.append(["---"] * len(rows[0]))
     loads: list[float] = []
     for fault, description in faults.items():
         pairs = [
-            [results.rounds(Cell(one, count, failsafe), fault) for one in PRODUCTS]
+            [results.rounds(Cell(one, count, tuning), fault) for one in PRODUCTS]
             for count in MEMBER_COUNTS
         ]
         rows.append([description, *itertools.starmap(_format_pair, pairs)])

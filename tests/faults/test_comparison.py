@@ -6,17 +6,23 @@ from pathlib import Path
 import pytest
 
 from tests.faults import comparison
-from tests.faults.comparison_table import Cell, Measurement, Results, format_table
+from tests.faults.comparison_table import (
+    Cell,
+    Measurement,
+    Results,
+    Tuning,
+    format_table,
+)
 from tests.faults.fault_catalog import FAULTS
 from tests.faults.rounds import FaultRound
 
-REGNAL, PATRONI = Cell("regnal", 2, "on"), Cell("patroni", 2, "on")
+REGNAL, PATRONI = Cell("regnal", 2, Tuning()), Cell("patroni", 2, Tuning())
 ROUND = FaultRound(1, "UDP blocked", "sync", "pg1", recovered=1.0)
 MEASURED = Measurement(2.0, ROUND)
 
 
 def first_figures(results: Results) -> str:
-    row = format_table(results, {ROUND.fault: "description"}, "on").splitlines()[2]
+    row = format_table(results, {ROUND.fault: "description"}, Tuning()).splitlines()[2]
     return row.split(" | ")[1]
 
 
