@@ -152,9 +152,15 @@ def longest_outage(
     return max(_write_gaps(commits, since, until), key=lambda gap: gap.seconds)
 
 
-def total_outage(commits: Iterable[float], since: float, until: float) -> float:
-    """Return the sum of the longest gap and all others of at least `NOTICEABLE_GAP`."""
-    *others, longest = sorted(gap.seconds for gap in _write_gaps(commits, since, until))
+def total_outage(
+    commits: Iterable[float], since: float, until: float, pause: float = 0.0
+) -> float:
+    """Return the sum of the longest gap and all others of at least `NOTICEABLE_GAP`.
+
+    `pause` is the time for which the client itself waits after each commit.
+    """
+    gaps = (max(gap.seconds - pause, 0) for gap in _write_gaps(commits, since, until))
+    *others, longest = sorted(gaps)
     return longest + sum(gap for gap in others if gap >= NOTICEABLE_GAP)
 
 

@@ -67,7 +67,8 @@ FAULTS = {
 }
 """The faults in the order in which they run, with their descriptions."""
 
-KINDS = ("busy", "new")
+PAUSES = {"busy": 0.05, "new": 0.25}
+"""The kinds of client that are measured, with the seconds that they wait after a commit."""
 
 OMITTED = frozenset(
     {Variation.DCS_LATENCY, Variation.LOST_AND_FOUND, Variation.FULL_CONNECTIONS}
@@ -92,10 +93,11 @@ def run_cell(
     """Run the rounds that have no result yet. Replace a cluster that does not recover."""
     while missing := [name for name in faults if not results.has(cell, name, seed)]:
         print(f"{cell.name}\napplication {TABLE_HEADER}", file=sys.stderr)  # noqa: T201
+        evidence = results.directory / cell.name / f"evidence-{seed}"
         cluster = running(
             "sync",
             seed,
-            results.directory / cell.name / f"evidence-{seed}",
+            evidence,
             quorum=RECOMMENDED_SETTINGS["synchronous_mode"] == "quorum",
             takeover_after=cell.tuning.takeover_after,
             lag_limit=RECOMMENDED_SETTINGS["maximum_lag_on_failover"],
@@ -111,6 +113,7 @@ def run_cell(
                 run.reseed(f"{seed} {name}")
                 one = _measure(run, clients, _for_default_timings(fault_by_name(name)))
                 results.save(cell, seed, one)
+                clients.output.copy_into(evidence)
                 text = f"{one.outage:>9.1f} s {format_round(one.round)}"
                 print(text, file=sys.stderr)  # noqa: T201
                 if one.round.recovered is None:
@@ -132,12 +135,15 @@ def _measure(run: FaultRun, clients: Clients, fault: InjectedFault) -> Measureme
     since = time.monotonic()
     run.lab.scenario.wait(
         "the application",
-        lambda: all(max(clients.commits(kind), default=0) > since for kind in KINDS),
+        lambda: all(max(clients.commits(kind), default=0) > since for kind in PAUSES),
     )
     since = time.monotonic()
     one = run.run_round(fault)
     until = time.monotonic()
-    outages = [total_outage(clients.commits(kind), since, until) for kind in KINDS]
+    outages = [
+        total_outage(clients.commits(kind), since, until, pause)
+        for kind, pause in PAUSES.items()
+    ]
     return Measurement(max(outages), one)
 
 

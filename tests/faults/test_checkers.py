@@ -152,6 +152,7 @@ def test_total_outage_adds_the_noticeable_gaps() -> None:
     commits = (1, 1.25, 4.25, 4.5, 6.5, 6.75)
     assert total_outage(commits, since=1.1, until=6.7) == 5.0
     assert total_outage(commits[:2], since=1.1, until=1.2) == 0.25
+    assert total_outage(commits, since=1.1, until=6.7, pause=0.25) == 4.5
 
 
 def test_overlapping_writable_intervals_are_detected() -> None:
