@@ -6,6 +6,7 @@ import re
 import shutil
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import psycopg2
@@ -14,7 +15,7 @@ from psycopg2.extensions import connection, parse_dsn
 
 from regnal.demo.binaries import User, postgres_directory, unprivileged_user
 from regnal.demo.cluster import SCOPE
-from tests.applications.clients import Clients
+from tests.applications.clients import TABLE, Clients
 from tests.faults.certificates import Certificates
 from tests.faults.lab import Lab
 from tests.pages import blocks_under
@@ -206,3 +207,14 @@ class ApplicationHost:
         self._cleanup.callback(process.wait)
         self._cleanup.callback(process.terminate)
         return process
+
+
+@contextlib.contextmanager
+def behind_haproxy(lab: Lab) -> Iterator[Clients]:
+    """Run libpq clients on a new host. Each member must have the parameter `lab.member`."""
+    with contextlib.ExitStack() as cleanup:
+        lab.scenario.sql(lab.scenario.leader(), TABLE)
+        host = ApplicationHost(lab, cleanup)
+        host.start_haproxy()
+        dsn = host.recipe("HAProxy", "text").replace("dbname=app", "dbname=postgres")
+        yield host.run_libpq("clients", dsn)

@@ -10,19 +10,18 @@ comparison therefore resumes, and another `--seed` adds a second round to each f
 """
 
 import argparse
-import contextlib
 import itertools
 import signal
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from benchmarks.cluster import DEFAULT_TIMINGS
 from regnal.cli.sample import RECOMMENDED_SETTINGS
-from tests.applications.clients import TABLE, Clients
-from tests.applications.host import ApplicationHost
+from tests.applications.clients import Clients
+from tests.applications.host import behind_haproxy
 from tests.faults.checkers import total_outage
 from tests.faults.comparison_table import (
     MEMBER_COUNTS,
@@ -35,7 +34,7 @@ from tests.faults.comparison_table import (
 )
 from tests.faults.context import InjectedFault
 from tests.faults.fault_catalog import fault_by_name
-from tests.faults.lab import SHORT_TIMINGS, Lab
+from tests.faults.lab import SHORT_TIMINGS
 from tests.faults.rounds import TABLE_HEADER, FaultRun, format_round, running
 from tests.servers.variations import Variation, is_available
 
@@ -108,7 +107,7 @@ def run_cell(
             failsafe=cell.tuning.failsafe,
             timings=DEFAULT_TIMINGS,
         )
-        with cluster as run, _running_application(run.lab) as clients:
+        with cluster as run, behind_haproxy(run.lab) as clients:
             for name in missing:
                 run.reseed(f"{seed} {name}")
                 one = _measure(run, clients, _for_default_timings(fault_by_name(name)))
@@ -118,16 +117,6 @@ def run_cell(
                 print(text, file=sys.stderr)  # noqa: T201
                 if one.round.recovered is None:
                     break
-
-
-@contextlib.contextmanager
-def _running_application(lab: Lab) -> Iterator[Clients]:
-    with contextlib.ExitStack() as cleanup:
-        lab.scenario.sql(lab.scenario.leader(), TABLE)
-        host = ApplicationHost(lab, cleanup)
-        host.start_haproxy()
-        dsn = host.recipe("HAProxy", "text").replace("dbname=app", "dbname=postgres")
-        yield host.run_libpq("clients", dsn)
 
 
 def _measure(run: FaultRun, clients: Clients, fault: InjectedFault) -> Measurement:

@@ -8,7 +8,7 @@ import contextlib
 import os
 import signal
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 import psycopg2
@@ -56,15 +56,31 @@ def suspend_host(context: FaultContext) -> None:
     context.lab.suspend_host(context.leader())
 
 
+def suspend_host_for(seconds: float) -> Callable[[FaultContext], None]:
+    """Return a fault that ends by itself, because undoing all faults takes a while."""
+
+    def suspend(context: FaultContext) -> None:
+        pids = member_pids(context.leader())
+        _signal(pids, signal.SIGSTOP)
+        hold_for(seconds)
+        _signal(pids, signal.SIGCONT)
+
+    return suspend
+
+
 def stall_host(context: FaultContext) -> None:
     """Repeatedly suspend the leader's host for one second."""
     leader = context.leader()
     for _ in range(8):
         for number in (signal.SIGSTOP, signal.SIGCONT):
-            for pid in member_pids(leader):
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(pid, number)
+            _signal(member_pids(leader), number)
             hold_for(1)
+
+
+def _signal(pids: Iterable[int], number: signal.Signals) -> None:
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)
 
 
 def drop_some_packets(context: FaultContext) -> None:
@@ -341,8 +357,8 @@ FAULTS: tuple[InjectedFault, ...] = (
     InjectedFault("daemon frozen", freeze_daemon, 30, frozenset({"daemon_frozen"})),
     InjectedFault("host killed", kill_host, 28, LOST),
     InjectedFault("host stopped", suspend_host, 30, LOST | {"daemon_frozen"}),
-    InjectedFault("host stopped 1.7 s", suspend_host, 1.7, ANY_CAUSE),
-    InjectedFault("host stopped 4 s", suspend_host, 4, ANY_CAUSE),
+    InjectedFault("host stopped 1.7 s", suspend_host_for(1.7), 0, ANY_CAUSE),
+    InjectedFault("host stopped 4 s", suspend_host_for(4), 0, ANY_CAUSE),
     InjectedFault("host stalls for 1 s", stall_host, 2, ANY_CAUSE),
     InjectedFault(
         "host and DCS leader killed", kill_host_and_its_dcs_node, 28, LOST, EXTERNAL_DCS
