@@ -96,6 +96,7 @@ class PostgresBridge:
             self._server, emitter, self._monitor.last_status
         )
         self._server.on_postmaster = self._on_postmaster_found
+        self._server.on_killed = self._service.report_if_killed
         self._monitor.on_accepting = self._operation_executor.connect
         self._status_listeners: list[Callable[[PostgresStatus], None]] = [
             self._upstream_check.note_status

@@ -500,6 +500,7 @@ def _wait_for_stop(
             )
             logger.warning("Killing PostgreSQL, because it %s.", why)
             postmaster.kill_with_children()
+            operation.server.on_killed(postmaster)
             kill_at = None
         if now >= deadline:
             raise OperationError(because("STOP_TIMEOUT", seconds=command.timeout))

@@ -153,7 +153,7 @@ class HangDetector:
             self._track_short_hang(0.0, elapsed)
             self._report(HEALTHY)
             if postmaster is not None:
-                self._report_if_killed(postmaster)
+                self.report_if_killed(postmaster)
             return
         if self._probe is None or postmaster != self._postmaster:
             self._stop_probe()
@@ -233,11 +233,14 @@ class HangDetector:
             )
         self._is_slow = is_slow
 
-    def _report_if_killed(self, postmaster: PostmasterHandle) -> None:
+    def report_if_killed(self, postmaster: PostmasterHandle) -> None:
+        """Report a server that remains, but can never run again. Any thread may call this."""
         if postmaster == self._killed or not is_exiting_or_gone(postmaster.pid):
             return
-        # The postmaster can no longer fork, so the list of children is final.
-        if all(map(is_exiting_or_gone, child_pids(postmaster.pid))):
+        # The postmaster can no longer fork, so the list of children is final. It is complete
+        # only if the postmaster outlasts the scan, because orphans get another parent.
+        are_killed = all(map(is_exiting_or_gone, child_pids(postmaster.pid)))
+        if are_killed and postmaster.is_running:
             self._killed = postmaster
             self._emitter.emit(ServerKilled(postmaster_pid=postmaster.pid))
 

@@ -184,6 +184,11 @@ class LocalServer:
         that found it and must not block.
         """
 
+        self.on_killed: Callable[[PostmasterHandle], None] = lambda _: None
+        """Callback for a postmaster that the daemon has just killed with its children. It must
+        not block.
+        """
+
         self.on_login_rejected: Callable[[], None] = lambda: None
         """Callback for a failed or possibly failed login to any server, which suggests
         that passwords have changed. It must not block.
