@@ -113,6 +113,8 @@ COMMON = Table(
         # promote or start PostgreSQL.
         pause.wait_until_the_pause_is_applied,
         data_directory.end_a_server_that_lost_its_data,
+        data_directory.probe_before_replacing_the_primary,
+        data_directory.replace_a_primary_that_cannot_read_its_data,
         data_directory.stop_a_primary_of_another_cluster,
         data_directory.refuse_data_of_another_cluster,
         data_directory.refuse_to_guess_whether_data_take_writes,

@@ -1,12 +1,14 @@
-"""Rules for a data directory that belongs to another cluster, is invalid or is missing."""
+"""Rules for a data directory that belongs to another cluster, or is invalid, unreadable or missing."""
 
-from regnal.actors.election.actions import demote, release_lease
+from regnal.actors.election.actions import demote, probe_members, release_lease
 from regnal.actors.election.pitr import STOPPING_INTENTS, mismatch_from_restore
 from regnal.actors.election.state import Election, Informed
+from regnal.actors.election.successors import has_enough_voters
 from regnal.actors.rule_list import RuleResult, logged_as
+from regnal.actors.shared.candidates import rank_candidates
 from regnal.actors.shared.foreign_data import explain_foreign_data
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
-from regnal.messages.base import Instant, Seconds
+from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.daemon import ExitDaemon
 from regnal.messages.frozen import replace
 from regnal.messages.operations import (
@@ -177,6 +179,81 @@ def end_a_server_that_lost_its_data(
             ReinitializeMember(source=source, force=False, request=None, reason=reason),
         ),
     )
+
+
+@logged_as(
+    "querying the other members, because the primary cannot read its data directory"
+)
+def probe_before_replacing_the_primary(
+    state: Informed, now: Instant
+) -> RuleResult[Election] | None:
+    """Query the other members before a primary that cannot read its data is stopped.
+
+    Their keys may be outdated, and they may have the same fault.
+    """
+    if not _should_make_way(state, now) or state.race.probing:
+        return None
+    return None if _are_peers_current(state, now) else probe_members(state)
+
+
+@logged_as(
+    "stopping the primary, which cannot read its data directory, so that another member can replace it"
+)
+def replace_a_primary_that_cannot_read_its_data(
+    state: Informed, now: Instant
+) -> RuleResult[Election] | None:
+    """Stop a primary that cannot read its data directory, if another member can replace it.
+
+    Such a server refuses every new session, and cannot write a shutdown checkpoint. Its open
+    sessions may still work, and it could not be started again. It therefore keeps running unless a
+    successor has responded (BOOT-35).
+    """
+    if not _should_make_way(state, now) or not _are_peers_current(state, now):
+        return None
+    successors = _responding_successors(state)
+    if not successors:
+        return None
+    ending = replace(state, service=replace(state.service, replaced="ending"))
+    reason = because("DATA_DIRECTORY_UNREADABLE")
+    return demote(ending, "immediate", reason, {"successors": successors})
+
+
+def _should_make_way(state: Informed, now: Instant) -> bool:
+    """Return True if the primary is due to be replaced, and a failover could follow."""
+    if state.service.replace_at is None or now < state.service.replace_at:
+        return False
+    if state.phase != "primary" or state.busy is not None or state.shutdown.asked:
+        return False
+    if state.paused or state.store_lost_at is not None or not state.lease_is_safe(now):
+        return False
+    is_held = state.policy.hold is not None and now < state.policy.hold.until
+    return not is_held and any(not one.refuses_clients for one in state.candidates)
+
+
+def _are_peers_current(state: Informed, now: Instant) -> bool:
+    assert state.service.replace_at is not None
+    is_later = state.race.peers_at >= state.service.replace_at
+    return is_later and state.peers_are_fresh(now)
+
+
+def _responding_successors(state: Informed) -> list[MemberName]:
+    """Return the members that could win an election, and would then serve clients."""
+    if not has_enough_voters(state):
+        return []
+    minimum_lsn = (state.last_lsn or 0) - state.settings.maximum_lag_on_failover
+    listed = {one.name for one in state.candidates}
+    usable = tuple(
+        peer
+        for peer in state.race.peers
+        if peer.name in listed
+        and peer.state == "running"
+        and not (peer.refuses_clients or peer.disk_full)
+        and (peer.position or 0) >= minimum_lsn
+    )
+    ranked = rank_candidates(
+        usable, state.cluster, state.settings, requested=None, allow_asynchronous=False
+    )
+    return [one.member for one in ranked if one.may_lead]
 
 
 @logged_as("releasing the lease, because the data directory is missing or unreadable")

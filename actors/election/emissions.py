@@ -108,6 +108,8 @@ RULE_EMISSIONS: Emissions = {
         DemotePostgres,
         ReinitializeMember,
     },
+    data_directory.probe_before_replacing_the_primary: {ProbePeers},
+    data_directory.replace_a_primary_that_cannot_read_its_data: {DemotePostgres},
     data_directory.release_the_lease_of_a_lost_data_directory: {ReleaseLeader},
     dcs_data_loss.wait_for_members_that_are_not_back: {CandidacyJudged},
     dcs_data_loss.wait_while_the_term_is_disputed: {CandidacyJudged},

@@ -62,11 +62,11 @@ def replace_a_server_that_nobody_can_use(
     return demote(replace(state, service=service), "frozen", reason, facts)
 
 
-@logged_as("releasing the lease after killing the hung primary")
+@logged_as("releasing the lease after stopping the unusable primary")
 def let_another_lead_after_a_freeze(
     state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
-    """Release the lease once every process of the hung server has been sent SIGKILL.
+    """Release the lease once every process of an unusable primary has exited or been killed.
 
     A killed process that is stuck in the kernel, for example on an unresponsive disk,
     can never write or acknowledge anything again.

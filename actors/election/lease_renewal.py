@@ -235,6 +235,7 @@ def next_wakeup_time(state: Election, now: Instant) -> Instant | None:
         state.lease.answer_by,
         state.fencing.answer_by,
         state.reading.answer_by,
+        state.service.replace_at,
         state.leaving.until,
         state.shutdown.stop_by,
         successor_deadline(state),

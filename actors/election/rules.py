@@ -137,6 +137,7 @@ from regnal.messages.requests import (
     ReinitializeWanted,
     RestartWanted,
 )
+from regnal.messages.service import ServiceChanged
 from regnal.messages.settings import ConfigurationApplied
 from regnal.messages.takeover import (
     FirstStandbysChosen,
@@ -372,6 +373,7 @@ ELECTION = ActorDefinition(
         LeaderEnded,
         LeaderHeardAgain,
         ServiceObserved,
+        ServiceChanged,
         ServerKilled,
         LoginChecked,
         UpgradeStaged,

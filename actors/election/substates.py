@@ -451,8 +451,13 @@ class Responsiveness:
 
     silent_for: Seconds = 0.0
     heard_at: Instant = float("-inf")
+    replace_at: Instant | None = None
+    """When to replace the primary, which cannot read its data directory, or None if the record
+    shows no such fault.
+    """
+
     replaced: Literal["no", "ending", "ended"] = "no"
-    """Progress of killing a hung server so that another member can become the leader.
+    """Progress of stopping an unusable server so that another member can become the leader.
 
     `ended` means that none of its processes can run again, although one may be stuck in
     the kernel.

@@ -9,7 +9,7 @@ from regnal.actors.election.substates import (
     SyncStandbyStop,
 )
 from regnal.messages.availability import ServerKilled, ServiceObserved
-from regnal.messages.base import Instant, Message
+from regnal.messages.base import Instant, Message, Seconds
 from regnal.messages.frozen import replace
 from regnal.messages.operations import (
     IntentFailed,
@@ -28,6 +28,7 @@ from regnal.messages.postgres import (
     ShutdownCheckpointed,
 )
 from regnal.messages.reasons import Reason, because
+from regnal.messages.service import ServiceChanged
 
 RUNNING_PHASES = ("primary", "standby")
 """Phases in which PostgreSQL is running and no operation is in progress."""
@@ -56,6 +57,13 @@ connection.
 MAX_SHORT_BACKOFF = 30.0
 """Maximum retry backoff in seconds for the reasons in `MAY_CLEAR_UP`."""
 
+UNREADABLE_DATA_GRACE: Seconds = 1.5
+"""Time for which a primary that cannot read its data directory keeps running.
+
+One mistaken command can hit every host. Each member checks its own directory every second, so
+the standbys know by then whether they have the same fault.
+"""
+
 MAX_COUNTED_FAILURES = 100
 """Limit on the exponent of the backoff, which would otherwise overflow a float."""
 
@@ -70,6 +78,8 @@ def update_from_postgres(
             return replace(state, service=_reset_hang_status(state.service))
         case ServiceObserved():
             return replace(state, service=_record_hang(state.service, message, now))
+        case ServiceChanged():
+            return _record_obstacle(state, message, now)
         case PostgresObserved(status=status):
             healthy = status.is_accepting and status.in_recovery is False
             streams = status.replication_state == "streaming"
@@ -280,6 +290,22 @@ def _record_hang(
         silent_for=message.hung_for,
         misses=message.waits_for,
         heard_at=now,
+    )
+
+
+def _record_obstacle(state: Election, change: ServiceChanged, now: Instant) -> Election:
+    """Note whether the primary is locked out of its data directory.
+
+    A removed directory has the same effect on clients, so PostgreSQL is observed at once.
+    """
+    was_locked_out = state.service.replace_at is not None
+    if was_locked_out == (change.obstacle == "data_directory"):
+        return state
+    at = None if was_locked_out else now + UNREADABLE_DATA_GRACE
+    return replace(
+        state,
+        service=replace(state.service, replace_at=at),
+        following=replace(state.following, look_due=True),
     )
 
 

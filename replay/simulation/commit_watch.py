@@ -89,6 +89,7 @@ class CommitWatch:
         is_impaired = (
             cluster.postgres[primary].is_hung
             or primary in cluster.network.without_replication
+            or cluster.postgres[primary].is_locked_out
             or host.disk_is_full
             or host.disk_slowness > 1
             or not cluster.is_caught_up(primary)

@@ -229,6 +229,12 @@ def _bulk_load(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault
     return _set(cluster.clients, "bulk_size", size, normal=0)
 
 
+def _unreadable_data(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
+    undo = _set(cluster.postgres[names[0]], "is_locked_out", True, normal=False)
+    cluster.on_server_change(names[0])
+    return undo
+
+
 def _slow_disk(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     return _set(cluster.hosts[names[0]], "disk_slowness", max(1.0, amount), normal=1.0)
 
@@ -485,6 +491,7 @@ INJECTORS: Mapping[FaultKind, InjectFault] = {
     "full_connections": _set_flag(_server, "is_full"),
     "slow_rewind": _delay_commands(RewindPostgres, ClonePostgres),
     "slow_disk": _slow_disk,
+    "unreadable_data": _unreadable_data,
     "full_disk": _set_flag(_host, "disk_is_full"),
     "cut_from_store": _cut_from(lambda *_: (DCS_ENDPOINT,)),
     "cut_from_peers": _cut_from(_peers),

@@ -168,6 +168,9 @@ KINDS: dict[FaultKind, FaultSpec] = {
         "clients", "max_connections is reached; open sessions continue"
     ),
     "slow_disk": FaultSpec("disks", "disk operations take longer", amount="times"),
+    "unreadable_data": FaultSpec(
+        "disks", "the data directory is unreadable: no login or start succeeds"
+    ),
     "full_disk": FaultSpec("disks", "no space is left: a server that writes crashes"),
     "cut_from_store": FaultSpec("network", "a member is partitioned from the DCS"),
     "cut_from_peers": FaultSpec("network", "a member is partitioned from all others"),

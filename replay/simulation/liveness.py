@@ -20,6 +20,8 @@ allow it. There are some special cases:
   that `sync` omits may have more WAL.
 - A member whose data are obsolete after a major version upgrade is not able to lead.
 
+A primary that cannot read its data directory counts as none.
+
 Time is counted while no member accepts writes, some member is able to lead, and the
 lease holder is not starting PostgreSQL after a crash, shutting it down cleanly, or
 promoting it. If a promotion is aborted other than by a fault, its duration is counted
@@ -122,7 +124,8 @@ class LeaderlessCheck:
         able = find_able_to_lead(cluster)
         if cluster.dcs.keys.holder is None and _is_blocked_by_lag(cluster):
             cluster.limits.met.add("lag_limit")
-        if cluster.primaries or not able:
+        usable = (not cluster.postgres[one].is_locked_out for one in cluster.primaries)
+        if any(usable) or not able:
             self._counted = self._promoting = 0.0
             self._awaits_paused_member = False
             return ""
@@ -291,6 +294,7 @@ def _is_healthy(cluster: LivenessState, name: MemberName) -> bool:
         return False
     if (
         host.disk_is_full
+        or server.is_locked_out
         or host.disk_slowness > 1
         or host.extra_delays.keys() - {PromotePostgres}
     ):

@@ -113,7 +113,7 @@ PRE_STOP_CHECKPOINT: Seconds = 0.05
 """Duration of the checkpoint that precedes a stop, on an idle disk."""
 
 NEED_DISK_SPACE = (RecoverCrashed, RewindPostgres, ClonePostgres, UpgradeCommand)
-"""Commands that fail on a full disk."""
+"""Commands that fail on a full disk or an unreadable data directory."""
 
 NEEDS_CLONE = because("UPGRADE_NEEDS_CLONE", why="simulated")
 FIRST_WAL_REMOVED_PROBABILITY = 0.2
@@ -414,7 +414,7 @@ class SimulatedOperationExecutor:
 
     def _launch(self, command: StartPostgres | RestartPostgres, delay: Seconds) -> None:
         server = self._server
-        if not server.exists:
+        if not server.exists or server.is_locked_out:
             return
         if command.role == "standby" and command.upstream is not None:
             source = self._cluster.replication.server_at(command.upstream.host)
@@ -493,6 +493,9 @@ class SimulatedOperationExecutor:
         if self._server.replay_blocked_at is not None:
             self._schedule_in_postgres(POLL_INTERVAL, lambda: self._promote(command))
             return
+        if self._server.is_locked_out:
+            self._cluster.kill_postgres(self._member.name, signal=6)
+            return
         self._server.promote(command.above)
         self._checkpoint(self._duration(CheckpointPostgres(timeout=0.0)))
         self._cluster.on_promoted(self._member.name)
@@ -527,7 +530,8 @@ class SimulatedOperationExecutor:
             )
         if self._host.has_failing_hook and isinstance(command, RunPrePromote):
             return PrePromoteEnded(exit_status=1)
-        if self._host.disk_is_full and isinstance(command, NEED_DISK_SPACE):
+        is_unwritable = self._host.disk_is_full or self._server.is_locked_out
+        if is_unwritable and isinstance(command, NEED_DISK_SPACE):
             return build_failure(command)
         if not is_possible(command, self._server, source):
             return build_failure(command)
@@ -590,7 +594,7 @@ class SimulatedOperationExecutor:
         unreachable or does not accept connections.
         """
         source = self._cluster.replication.server_at(get_source_host(command))
-        if source is None or not source.is_open or source.lacks_files:
+        if source is None or not source.is_open or source.refuses_clients:
             return None
         return (
             source

@@ -92,6 +92,9 @@ class SimulatedPostgres:
     lacks_files: bool = False
     """True if a file that every session needs is missing, so that no client can write."""
 
+    is_locked_out: bool = False
+    """True if neither the server nor its daemon can read the data directory."""
+
     is_full: bool = False
     """True if `max_connections` is reached. The clients keep their sessions."""
 
@@ -245,6 +248,10 @@ class SimulatedPostgres:
         return self.running and not (self.starting or self.stopping or self.is_hung)
 
     @property
+    def refuses_clients(self) -> bool:
+        return self.lacks_files or self.is_locked_out
+
+    @property
     def is_sending(self) -> bool:
         """Return True if the server's WAL senders are working, which they do until a
         shutdown completes.
@@ -273,6 +280,8 @@ class SimulatedPostgres:
 
     def status(self, peers: Mapping[MemberName, SimulatedPostgres]) -> PostgresStatus:
         """Return the status that the member's monitor observes."""
+        if self.is_locked_out and not self.running:
+            return PostgresStatus(process="absent", data_directory="unreadable")
         status = build_status(self, self.standbys(peers), self._slots(peers))
         if self.allows_local_commits and self.accepts_writes:
             return status.model_copy(update={"allows_local_commits": True})

@@ -30,6 +30,9 @@ MISSING_FILE = 'could not open file "global/pg_filenode.map"'
 REFUSING = Finding(
     "refusing", "server_files", because("NO_CLIENT_CAN_LOG_IN", error=MISSING_FILE)
 )
+LOCKED_OUT = Finding(
+    "refusing", "data_directory", because("DATA_DIRECTORY_UNUSABLE", error=MISSING_FILE)
+)
 
 
 class SimulatedServiceProbe:
@@ -50,9 +53,13 @@ class SimulatedServiceProbe:
         self._reports: dict[MemberName, str] = {}
 
     def on_server_change(self) -> None:
-        """Probe at once if a primary has appeared or has gone."""
+        """Probe at once if a primary has appeared or has gone. A standby is probed only while
+        it is locked out of its data directory.
+        """
         if self._has_primary() == (self._tracker.recorded == ABSENT):
             self._probe_in(0.0)
+        elif self._server.is_locked_out and self._due_at is None:
+            self._probe_in(PROBE_INTERVAL)
 
     def _has_primary(self) -> bool:
         server = self._server
@@ -67,14 +74,14 @@ class SimulatedServiceProbe:
     def _probe(self, due_at: Instant) -> None:
         if due_at != self._due_at:
             return
-        now = self._cluster.scheduler.now
+        now, server, self._due_at = self._cluster.scheduler.now, self._server, None
         for change in list(self._examine(now)):
             self._changed_at = now
             self._member.emit(self._daemon, "postgres-service", change)
         delay = PROBE_INTERVAL
         if self._tracker.recorded.obstacle == "standbys":
             delay = min(delay, max(MIN_PROBE_INTERVAL, (now - self._changed_at) / 10))
-        if self._server.running and self._server.role == "primary":
+        if server.running and (server.role == "primary" or server.is_locked_out):
             self._probe_in(delay)
 
     def _examine(self, now: Instant) -> Iterator[Change]:
@@ -82,6 +89,8 @@ class SimulatedServiceProbe:
         self._hung_since = (self._hung_since or now) if server.frozen else None
         if not self._has_primary():
             yield from tracker.note_absence(now)
+            if server.is_open and (server.is_locked_out or self._refused_by):
+                self._log_in()
         elif self._hung_since is not None:
             yield from tracker.note_time(now)
             if now >= self._hung_since + HANG_PROOF_TIME:
@@ -95,14 +104,16 @@ class SimulatedServiceProbe:
 
     def _log_in(self) -> Finding:
         server = self._server
-        if server.lacks_files != (self._refused_by == server.pid):
-            self._refused_by = server.pid if server.lacks_files else None
+        if server.refuses_clients != (self._refused_by == server.pid):
+            self._refused_by = server.pid if server.refuses_clients else None
             checked = LoginChecked(
                 postmaster_pid=server.pid,
-                error=MISSING_FILE if server.lacks_files else None,
-                affects_every_client=server.lacks_files,
+                error=MISSING_FILE if server.refuses_clients else None,
+                affects_every_client=server.refuses_clients,
             )
             self._member.emit(self._daemon, "postgres-service", checked)
+        if server.is_locked_out:
+            return LOCKED_OUT
         return REFUSING if server.lacks_files else FULL if server.is_full else SERVING
 
     def _sample(self, now: Instant) -> ReplicationSample:

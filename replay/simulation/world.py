@@ -421,7 +421,7 @@ class SimulatedCluster:
             exit_status=0 if signal is None else None,
             signal=signal,
             expected=False,
-            control=build_control_data(server),
+            control=None if server.is_locked_out else build_control_data(server),
             disks=(disk,) if host.disk_is_full else (),
         )
         daemon = member.daemon
@@ -482,7 +482,7 @@ class SimulatedCluster:
             host.replay_hangs = False
             host.exit_report_delay = 0.0
             self.postgres[name].recovery_of_a_crash = 0.0
-            self.postgres[name].frozen = False
+            self.postgres[name].frozen = self.postgres[name].is_locked_out = False
             self.resume_host(name)
             self.thaw(name)
             if self.members[name].daemon is None:
@@ -1041,7 +1041,7 @@ class SimulatedCluster:
                 self.last_primary = name
                 if self.hosts[name].disk_is_full:
                     self.kill_postgres(name, signal=6)  # PANIC: no space for WAL
-                elif self.clients.is_writing and not server.lacks_files:
+                elif self.clients.is_writing and not server.refuses_clients:
                     self.clients.write(server, now)
         self.scheduler.after(REPLICATION_DELAY, self._replicate)
 

@@ -21,6 +21,7 @@ TRUE_CAUSES = {
     "kill_backend": {"backend_crashed"},
     "freeze_postgres": {"postgres_frozen", "start_failed_after_crash"},
     "full_disk": {"disk_full"},
+    "unreadable_data": {"clients_refused"},
     "refuse_clients": {"clients_refused"},
     "full_connections": {"clients_refused"},
     "cut_from_store": CUT_OFF,

@@ -21,7 +21,12 @@ MODES = (
 )
 
 
-SERVICE_FAULTS = ("cut_replication", "refuse_clients", "full_connections")
+SERVICE_FAULTS = (
+    "unreadable_data",
+    "cut_replication",
+    "refuse_clients",
+    "full_connections",
+)
 FIRST_SERVICE_SEED = 1000
 """Lower seeds draw none of `SERVICE_FAULTS`, because another choice would change their runs."""
 

@@ -50,7 +50,7 @@ from regnal.messages.base import Instant, Seconds
 from regnal.messages.reasons import because
 
 TICK: Seconds = 2.0
-"""Interval between the checks that need no login, on a server that is not a primary."""
+"""Interval between the checks, before `pace` shortens it and `PROBE_INTERVAL` limits it."""
 
 CHECK_INTERVAL: Seconds = 10.0
 LOGIN_TIMEOUT: Seconds = 20.0
@@ -60,6 +60,11 @@ INSUFFICIENT_RESOURCES = "53"
 """SQLSTATE class of a server that lacks connections, memory, files or space."""
 
 TOO_MANY_CONNECTIONS = "53300"
+
+FILE_ERRORS = ("42501", "58", "3D000", "XX")
+"""SQLSTATEs and classes of a login that cannot open a file: no permission, an I/O error or a
+missing file, a missing database directory, and any other errno.
+"""
 
 SERVER_WIDE_FILE = re.compile(r"/PostgreSQL\.\d+|\bglobal/\w+")
 """Name of a shared memory segment or a shared catalog file. Every session needs these,
@@ -110,8 +115,7 @@ class LoginCheck(PeriodicCheck):
         """The failure that was last reported, or None if logins are known to work."""
 
     def _tick(self) -> Seconds:
-        tick = TICK * self._server.options.pace
-        return min(tick, PROBE_INTERVAL) if self._record.is_primary else tick
+        return min(TICK * self._server.options.pace, PROBE_INTERVAL)
 
     def _check_if_due(self) -> None:
         postmaster = self._server.postmaster()
@@ -179,7 +183,8 @@ class LoginCheck(PeriodicCheck):
         checked = LoginChecked(
             postmaster_pid=postmaster.pid,
             error=error,
-            affects_every_client=affects_every_client(error, self._server.options)
+            affects_every_client=_is_for_lockout(failure, postmaster)
+            or affects_every_client(error, self._server.options)
             or self._lacks_the_only_locale(error),
             waits_for_lock=has_timed_out and has_waiting_login(postmaster.pid),
             lacks_server_error=failure.sqlstate is None,
@@ -274,6 +279,17 @@ def _is_locked_out(postmaster: PostmasterHandle) -> bool:
     )
 
 
+def _is_for_lockout(failure: SessionFailed, postmaster: PostmasterHandle) -> bool:
+    """Return True if the server has refused a login because it cannot reach the databases.
+
+    The daemon's own access proves nothing. The server works in its directory, and does not
+    notice if a parent directory becomes unreadable.
+    """
+    return (failure.sqlstate or "").startswith(FILE_ERRORS) and _is_locked_out(
+        postmaster
+    )
+
+
 def _cannot_fork(failure: SessionFailed, postmaster: PostmasterHandle) -> bool:
     """That refusal has no SQLSTATE, but it also answers a request that precedes the login."""
     file = read_pid_file(postmaster.data_dir) if failure.sqlstate is None else None
@@ -284,7 +300,7 @@ def _classify(
     checked: LoginChecked, failure: SessionFailed, postmaster: PostmasterHandle
 ) -> Finding:
     """Return what a failed login of the daemon shows about clients."""
-    if failure.sqlstate and _is_locked_out(postmaster):
+    if _is_for_lockout(failure, postmaster):
         reason = because("DATA_DIRECTORY_UNUSABLE", error=checked.error)
         return Finding("refusing", "data_directory", reason)
     if checked.affects_every_client:

@@ -1,16 +1,16 @@
-"""End a server whose postmaster.pid has been removed, as by a start script.
+"""End a server whose postmaster.pid has been removed, as by a start script, or is unreadable.
 
 The daemon finds its server by that file. It would take this one for stopped, and give up the lease
-while the server accepts writes. PostgreSQL shuts down by itself in this state, but only within a
-minute.
+while the server accepts writes. PostgreSQL shuts down by itself without the file, but only within a
+minute, and not at all if it cannot read it.
 """
 
 import logging
+import os
 import signal
 import time
 from pathlib import Path
 
-from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.process.processes import (
     find_postmaster_by_directory,
     is_exiting_or_gone,
@@ -25,13 +25,13 @@ logger = logging.getLogger(__name__)
 
 
 def stop_server_without_lock_file(data_dir: Path) -> None:
-    """Give a postmaster that runs without postmaster.pid an immediate shutdown."""
+    """Give a postmaster that runs without a readable postmaster.pid an immediate shutdown."""
     try:
         postmaster = find_postmaster_by_directory(data_dir)
-        if postmaster is None or path_exists(data_dir / "postmaster.pid"):
+        if postmaster is None or os.access(data_dir / "postmaster.pid", os.R_OK):
             return
         logger.warning(
-            "Stopping PostgreSQL (pid %d), because its postmaster.pid has been removed.",
+            "Stopping PostgreSQL (pid %d), because its postmaster.pid is missing or unreadable.",
             postmaster.pid,
         )
         kill(postmaster, signal.SIGQUIT)

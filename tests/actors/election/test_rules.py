@@ -25,6 +25,7 @@ from tests.actors.election import (
     test_sync_standby_stop,
     test_takeover,
     test_term,
+    test_unreadable_data,
     test_upgrade,
     test_wait_for_candidates,
 )
@@ -50,6 +51,7 @@ TABLES = (
     test_startup,
     test_takeover,
     test_term,
+    test_unreadable_data,
     test_upgrade,
 )
 """The test modules that list rule cases in `FIRING_CASES` and `NON_FIRING_CASES`."""

@@ -10,6 +10,7 @@ import psycopg2
 import pytest
 
 from regnal.bridges.postgres.executor.monitor import Monitor
+from regnal.messages.availability import LoginChecked
 from regnal.messages.postgres import (
     PostgresStarted,
     PostgresStopped,
@@ -150,6 +151,14 @@ def test_the_exit_of_a_server_with_an_unreadable_data_directory_is_reported(prim
         os.kill(postmaster, signal.SIGKILL)
         primary.emitter.wait_for(PostmasterExited, lambda _: True, "the exit")
         wait_for_record(primary, "absent")
+
+
+def test_a_standby_that_cannot_read_its_databases_refuses_every_client(pair):
+    _, standby = pair
+    with unreadable_data_directory(standby, "base"):
+        standby.emitter.wait_for(
+            LoginChecked, lambda one: one.affects_every_client, "the refusal"
+        )
 
 
 def test_a_rejection_of_the_daemon_says_nothing_about_clients(primary):

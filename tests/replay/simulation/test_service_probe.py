@@ -45,6 +45,7 @@ def record_of(fault: str) -> list[str]:
         ("cut_from_peers @primary 3", ["standbys", "serving"]),
         ("cut_replication @primary 3", ["standbys", "serving"]),
         ("refuse_clients @primary 3", ["server_files", "serving"]),
+        ("unreadable_data @primary 5", ["data_directory", "absent"]),
         ("full_connections @primary 3", ["connection_limit", "serving"]),
     ],
 )

@@ -762,12 +762,15 @@ def test_start_timeout_is_reported_and_the_start_continues(
     member.observe_until(lambda status: status.is_accepting, "accepted connections")
 
 
+@pytest.mark.parametrize(
+    "lose", [Path.unlink, lambda file: file.chmod(0)], ids=["removed", "unreadable"]
+)
 def test_server_is_stopped_at_the_daemons_start_only_if_it_lacks_its_lock_file(
-    primary: MemberHarness,
+    primary: MemberHarness, lose
 ) -> None:
     data_dir = primary.options.data_dir
     stop_server_without_lock_file(data_dir)
     assert sql(primary.options, "SELECT 1") == [(1,)]
-    (data_dir / "postmaster.pid").unlink()
+    lose(data_dir / "postmaster.pid")
     stop_server_without_lock_file(data_dir)
     assert find_postmaster_by_directory(data_dir) is None
