@@ -4,8 +4,7 @@ from contextlib import suppress
 
 from regnal.bridges.dcs.interface import DCSUnavailable, InspectableDCS
 from regnal.bridges.dns import find_addresses
-from regnal.bridges.http.member_inquiry import source_addresses
-from regnal.bridges.schema.addresses import is_loopback
+from regnal.bridges.own_addresses import is_this_host
 from regnal.messages.base import Seconds
 from regnal.messages.contacts import DCSServers
 
@@ -32,10 +31,8 @@ def check_dcs_servers(dcs: InspectableDCS, timeout: Seconds) -> DCSServers | Non
 
 
 def _is_local(host: str | None) -> bool:
-    """A host connects to one of its own addresses from that same address."""
     if host is not None:
         with suppress(OSError):
-            addresses = find_addresses(host, LOOKUP_TIMEOUT)
-            own = source_addresses([host])
-            return any(one in own or is_loopback(one) for one in addresses)
+            find_addresses(host, LOOKUP_TIMEOUT)
+            return is_this_host(host)
     return False

@@ -27,9 +27,10 @@ from regnal.bridges.http.callers import (
     parse_network,
 )
 from regnal.bridges.http.http1 import HttpRequest
-from regnal.bridges.http.member_inquiry import MemberInquiry, source_addresses
+from regnal.bridges.http.member_inquiry import MemberInquiry
 from regnal.bridges.http.options import RestOptions
 from regnal.bridges.http.responses import Response, text
+from regnal.bridges.own_addresses import source_addresses
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
 

@@ -7,7 +7,6 @@ itself knows its routes, and a response from its published address is evidence o
 import asyncio
 import contextlib
 import json
-import socket
 import time
 from collections.abc import Callable, Collection, Iterable
 from urllib.parse import urlsplit
@@ -29,20 +28,6 @@ INQUIRY_INTERVAL: Seconds = 2.0
 """Minimum time between two inquiries, which any client can cause."""
 
 LEADER_ROLES = ("primary", "promoted", "standby_leader")
-
-
-def source_addresses(hosts: Iterable[str]) -> list[str]:
-    """Return the addresses from which this host connects to `hosts`. Nothing is sent."""
-    found = set()
-    for address in {one for host in hosts for one in cached_addresses(host)}:
-        family = socket.AF_INET6 if ":" in address else socket.AF_INET
-        with (
-            contextlib.suppress(OSError),
-            socket.socket(family, socket.SOCK_DGRAM) as udp,
-        ):
-            udp.connect((address, 1))
-            found.add(udp.getsockname()[0])
-    return sorted(found)
 
 
 class MemberInquiry:

@@ -8,7 +8,9 @@ whole topology has moved.
 import random
 import threading
 from collections.abc import Callable, Iterable
+from urllib.parse import urlsplit
 
+from regnal.bridges.own_addresses import is_this_host
 from regnal.messages.base import Seconds
 
 MEMBER_REFRESH_INTERVAL: Seconds = 15.0
@@ -90,6 +92,18 @@ def _distinct(urls: Iterable[str]) -> tuple[str, ...]:
 
 
 def _shuffled(urls: Iterable[str]) -> tuple[str, ...]:
-    """Shuffle the URLs so that the members of a cluster do not all use the same server."""
+    """Shuffle the URLs so that the members of a cluster do not all use the same server.
+
+    One on this host comes first. It is not lost with another member's host, which is when
+    requests are most urgent.
+    """
     distinct = _distinct(urls)
-    return tuple(random.sample(distinct, len(distinct)))
+    shuffled = random.sample(distinct, len(distinct))
+    return tuple(sorted(shuffled, key=_is_remote))
+
+
+def _is_remote(url: str) -> bool:
+    try:
+        return not is_this_host(urlsplit(url).hostname or "")
+    except ValueError:  # A server has advertised an invalid URL.
+        return True

@@ -310,6 +310,14 @@ def test_failed_server_is_tried_last() -> None:
     assert endpoints.in_order()[-1] == "b"
 
 
+def test_server_on_this_host_is_tried_first_until_it_fails() -> None:
+    local, others = "http://127.0.0.1:2379", [f"http://etcd{n}:2379" for n in range(99)]
+    endpoints = Endpoints([*others, "http://[invalid", local])
+    assert endpoints.in_order()[0] == local
+    endpoints.record_failure(local)
+    assert endpoints.in_order()[-1] == local
+
+
 def test_empty_member_list_is_ignored() -> None:
     endpoints = Endpoints(["a"])
     endpoints.update_topology(["b"])
