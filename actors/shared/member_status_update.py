@@ -130,6 +130,10 @@ def update[M: MemberStatus](before: Facts, own: M, message: Message, now: Instan
     match message:
         case DemotePostgres(reason=reason) if reason.code == "SWITCHOVER":
             return own  # clients are still served during the preceding checkpoints
+        case DemotePostgres(reason=reason) if (
+            reason.code == "DATA_DIRECTORY_UNREADABLE"
+        ):
+            return replace(own, demoting=True, last_words=reason)
         case DemotePostgres():
             return replace(own, demoting=own.server == "primary")
         case LeaveAnnounced():

@@ -282,7 +282,7 @@ def _find_published_reason(context: OutageContext) -> Symptom | None:
     """Find the reason that the leader published. This helps if its journal is
     unavailable or was on the disk that filled up.
     """
-    reason: symptoms.FullDisk | symptoms.PostmasterExit | symptoms.DaemonStop
+    reason: symptoms.StopReason
     fenced = context.fenced or context.evidence.first(
         context.just_before, context.end, GuardFenced, member=context.member
     )
@@ -301,6 +301,11 @@ def _find_published_reason(context: OutageContext) -> Symptom | None:
             if crash.signal == SIGKILL and not crash.oom_killed and context.run is None:
                 doubt = f"the journal of {context.member}: whether its guard sent the signal"
                 reason = replace(reason, is_certain=False, missing=(doubt,))
+        case StepDownReason(code="DATA_DIRECTORY_UNREADABLE"):
+            reason = symptoms.Refusal(
+                facts={"obstacle": "data_directory"},
+                detail="it could not read its data directory",
+            )
         case StepDownReason(code="DAEMON_STOPS"):
             reason = symptoms.DaemonStop()
         case _:

@@ -153,6 +153,9 @@ def _may_have_begun_earlier(context: OutageContext) -> bool:
     """Return True if nothing shows a working primary at `context.writes_ended`."""
     if _is_cut_off(context) or _may_have_been_fenced(context):
         return True
+    reason = context.step_down_reason if context.run is None else None
+    if reason is not None and reason.code == "DATA_DIRECTORY_UNREADABLE":
+        return True  # it had refused clients before it was stopped
     match context.outage.before.end_evidence:
         case "fenced":
             return find_possible_joint_stall(context) is not None

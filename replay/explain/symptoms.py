@@ -209,11 +209,14 @@ class CleanShutdown(Symptom):
     """True if another member took over too soon for the leader key to have expired."""
 
 
+type StopReason = FullDisk | PostmasterExit | Refusal | DaemonStop
+
+
 @dataclass(frozen=True, kw_only=True)
 class PublishedReason(Symptom):
     """The reason that a leader gave the other members for stepping down."""
 
-    reason: FullDisk | PostmasterExit | DaemonStop
+    reason: StopReason
 
 
 DcsError = Literal["certificate", "no_leader", "overloaded", "refused", "rejected"]
