@@ -7,7 +7,7 @@ these messages, and infer it from nothing else.
 
 from typing import ClassVar, Literal
 
-from regnal.messages.base import Observation, Seconds
+from regnal.messages.base import LSN, Observation, Seconds
 from regnal.messages.reasons import Reason
 
 type ServiceState = Literal["serving", "refusing", "stalled", "unknown", "absent"]
@@ -102,3 +102,7 @@ class ConfirmationChanged(Change):
     """The standby's `application_name` as `sender_key` returns it. It may be no member's."""
 
     state: ConfirmationState
+    flushed: LSN | None = None
+    """The position at which a silent standby has stayed. None in the other states, and in
+    journals that predate this field.
+    """

@@ -58,6 +58,7 @@ from regnal.messages.postgres import (
     SynchronousStandbysRefused,
     SynchronousStandbysSet,
 )
+from regnal.messages.service import ConfirmationChanged, ServiceChanged
 from regnal.messages.settings import ConfigurationApplied, ConfigurationRejected
 from regnal.messages.synchronous import StandbyNamesFound
 from regnal.messages.takeover import BeatsBegun, StandbysHeard, TakeoverDue
@@ -80,7 +81,6 @@ def handle(
     state = replace(
         step.state,
         look_due=False,
-        watch_due=False,
         read_due=False,
         is_found=False,
         is_observed=False,
@@ -150,6 +150,8 @@ SYNC_STANDBY_MANAGER = ActorDefinition(
         PostmasterExited,
         SynchronousStandbysSet,
         SynchronousStandbysRefused,
+        ServiceChanged,
+        ConfirmationChanged,
         GuardStarted,
         BeatsBegun,
         StandbysHeard,

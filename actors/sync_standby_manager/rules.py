@@ -34,7 +34,7 @@ from regnal.actors.sync_standby_manager.spelling import format_value, member_spe
 from regnal.actors.sync_standby_manager.state import UNKNOWN_REVISION, SyncManager
 from regnal.actors.sync_standby_manager.update import FOLLOWER_TIMEOUT, POLL_TIMER
 from regnal.messages.application_name import PLACEHOLDER, sender_key
-from regnal.messages.base import Instant, Seconds
+from regnal.messages.base import Instant, Message, Seconds
 from regnal.messages.dcs_commands import (
     DeleteSync,
     ReadCluster,
@@ -293,10 +293,8 @@ def look_for_standbys(manager: SyncManager, now: Instant) -> OptionalResult:
         return None
     if manager.is_catching_up or _has_unlisted_standby(manager):
         polling = replace(manager, is_catching_up=True)
-    elif _expects_connection(manager, now):
+    elif manager.is_watching or _expects_connection(manager, now):
         polling = manager
-    elif manager.is_watching and manager.is_primary:
-        return RuleResult(manager, emitted=(ObservePostgres(),))
     else:
         return None
     # Set the timer together with the poll, because an unchanged result would not
@@ -324,19 +322,17 @@ def poll_again_while_commits_wait(manager: SyncManager, now: Instant) -> Optiona
 
 @known_as("watch_a_standby_that_owes")
 def watch_a_standby_that_owes(manager: SyncManager, now: Instant) -> OptionalResult:
-    """Poll frequently while a synchronous standby has unconfirmed WAL, to detect a hang
-    early.
+    """Poll frequently while commits wait or a synchronous standby confirms no WAL, and check
+    that the DCS responds.
     """
-    settings = manager.settings
-    if settings is None or not settings.is_synchronous or not manager.is_primary:
+    settings, wait = manager.settings, manager.commit_wait
+    if settings is None or not (manager.is_observed and manager.is_watching):
         return None
-    if not manager.watch_due:
-        return None
-    return RuleResult(
-        manager,
-        emitted=(_next_poll_timer(manager, now),),
-        facts={"silences": manager.silences},
-    )
+    emitted: tuple[Message, ...] = (_next_poll_timer(manager, now),)
+    if wait is not None and not wait.is_store_asked:
+        manager = replace(manager, commit_wait=replace(wait, is_store_asked=True))
+        emitted += (ReadCluster(deadline=now + settings.retry_timeout),)
+    return RuleResult(manager, emitted=emitted, facts={"silences": manager.silences})
 
 
 def _do_first_commits_wait(manager: SyncManager) -> bool:

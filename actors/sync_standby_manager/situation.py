@@ -70,12 +70,16 @@ def is_protected(manager: SyncManager) -> bool:
 
 
 def usable_standbys(manager: SyncManager) -> tuple[Standby, ...]:
-    """Return the members that stream from this primary and are not considered hung."""
+    """Return the members that stream from this primary and are not considered hung.
+
+    In strict mode, hung synchronous standbys stay until another can replace them. Their removal
+    would release no commit, and leave no member that may replace the leader.
+    """
     if manager.postgres is None or manager.cluster is None:
         return ()
     timeout = manager.settings.retry_timeout if manager.settings else inf
     lost = stalled_names(manager.silences, timeout)
-    lost |= {one.name for one in manager.silences if one.is_lost} | {*manager.impostors}
+    lost |= {one.name for one in manager.silences if one.is_lost}
     stalled = stalled_names(manager.silences, REPLACED_AFTER)
     stalled |= {one.name for one in manager.silences if one.is_unheard}
     found = streaming_standbys(
@@ -86,7 +90,14 @@ def usable_standbys(manager: SyncManager) -> tuple[Standby, ...]:
         manager.settings.synchronous_commit if manager.settings else "on",
         manager.synchronous,
     )
-    return tuple(standby for standby in found if standby.key not in lost)
+    found = tuple(one for one in found if one.key not in manager.impostors)
+    has_replacement = any(
+        one.key not in lost and one.may_be_chosen and manager.allows_site(one.site)
+        for one in found
+    )
+    if manager.is_strict and not has_replacement:
+        lost -= manager.synchronous
+    return tuple(one for one in found if one.key not in lost)
 
 
 def quorum_candidates(manager: SyncManager) -> tuple[Standby, ...]:
@@ -94,7 +105,8 @@ def quorum_candidates(manager: SyncManager) -> tuple[Standby, ...]:
 
     A standby qualifies if it is already listed or has flushed up to `since_lsn`. An
     unresponsive one is excluded while there are enough others, because its vote
-    would not be available in a failover.
+    would not be available in a failover. It stays if commits have just waited for the others
+    too, as on a lossy link, where fewer voters would make commits wait longer.
     """
     counted = (
         *(manager.voters.names if manager.voters else ()),
@@ -106,6 +118,8 @@ def quorum_candidates(manager: SyncManager) -> tuple[Standby, ...]:
         for standby in usable_standbys(manager)
         if standby.key in counted or (since is not None and standby.flushed >= since)
     )
+    if manager.unsteady_until:
+        return found
     responsive = tuple(standby for standby in found if not standby.is_silent)
     eligible = [
         one

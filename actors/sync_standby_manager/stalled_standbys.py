@@ -1,15 +1,16 @@
-"""Detect standbys that appear connected but confirm no WAL.
+"""Decide when to give up a standby that appears connected but confirms no WAL.
 
 If a standby hangs or its replies are lost, PostgreSQL shows it as streaming until
-wal_sender_timeout (60 s by default), and commits wait for it. A healthy standby
-confirms flushed WAL within milliseconds.
+wal_sender_timeout (60 s by default), and commits wait for it. The record of the service
+reports such a stall, and whether commits wait. Polls then show whether the standby is still at
+the same position, so that no decision rests on a report that may be outdated.
 
-A standby that is unresponsive for `REPLACED_AFTER` is therefore replaced by a
-responsive one, which is harmless. In quorum mode, it loses its vote meanwhile. If there
-is no replacement, it is removed only after `retry_timeout`, because the leader then
-runs alone and no member could take over.
+A standby that is unresponsive for `REPLACED_AFTER` is replaced by a responsive one, which is
+harmless. In quorum mode, it loses its vote meanwhile. Without a replacement, the leader would
+run alone and no member could take over. The standby is therefore removed only after
+`takeover_after` or `REMOVED_AFTER` if commits wait, and otherwise after `retry_timeout`.
 
-Missed heartbeats are independent evidence that a standby is lost, and shorten both waits
+Missed heartbeats are independent evidence that a standby is lost, and shorten the waits
 (`missed_heartbeats.py`).
 """
 
@@ -23,6 +24,11 @@ from regnal.messages.postgres import PostgresStatus, WalSender
 REPLACED_AFTER: Seconds = 1.0
 """Time without a confirmation after which another standby is preferred."""
 
+REMOVED_AFTER: Seconds = 3.0
+"""Time without a confirmation after which a standby is removed without a replacement, if
+commits wait and `takeover_after` is not set.
+"""
+
 UNHEARD_REPLACED_AFTER: Seconds = 0.2
 """The same time while heartbeats are being missed too."""
 
@@ -30,6 +36,15 @@ UNHEARD_REMOVED_AFTER: Seconds = 1.0
 """Time without a confirmation after which a standby is removed without a replacement, if
 too few standbys acknowledge heartbeats.
 """
+
+
+@frozen
+class CommitWait:
+    """A period in which, according to the record, commits wait for named standbys."""
+
+    is_store_asked: bool = False
+    store_answers: bool = False
+    """True if a DCS snapshot has arrived in this period."""
 
 
 @frozen
@@ -46,11 +61,14 @@ class StalledStandby:
     lasted: Seconds
     """Observed time without progress. Long gaps between polls are not counted in full."""
 
+    is_recorded: bool = False
+    """True if the record reported the stall. Its time counts once a poll has confirmed it."""
+
     is_unheard: bool = False
     """True if the stall has coincided with missed heartbeats."""
 
     is_lost: bool = False
-    """True if the stall has lasted while too few standbys acknowledged heartbeats."""
+    """True if the stall has lasted long enough for a removal before `retry_timeout`."""
 
     def with_missed_heartbeats(self, *, may_remove: bool) -> StalledStandby:
         """Return the stall as judged while heartbeats are being missed. The judgment
@@ -81,6 +99,30 @@ def find_stalls(
     )
 
 
+def with_recorded_stall(
+    stalls: tuple[StalledStandby, ...], recorded: StalledStandby
+) -> tuple[StalledStandby, ...]:
+    """Return `stalls` with one that the record reports, unless polls have found it earlier."""
+    if any(one.name == recorded.name and one.lasted > 0 for one in stalls):
+        return stalls
+    return (*(one for one in stalls if one.name != recorded.name), recorded)
+
+
+def give_up_blockers(
+    stalls: tuple[StalledStandby, ...], synchronous: frozenset[str], limit: Seconds
+) -> tuple[StalledStandby, ...]:
+    """Mark the stalls that have lasted for `limit` as lost, once those of all `synchronous`
+    standbys have. Until then, the one that stalled last may still release the commits.
+
+    This includes other standbys, which would otherwise be chosen next and block commits again.
+    """
+    if any(one.name in synchronous and 0 < one.lasted < limit for one in stalls):
+        return stalls
+    return tuple(
+        replace(one, is_lost=True) if one.lasted >= limit else one for one in stalls
+    )
+
+
 def confirmed_position(sender: WalSender, synchronous_commit: str) -> LSN | None:
     """Return the standby's LSN that commits wait for under `synchronous_commit`."""
     match synchronous_commit:
@@ -107,17 +149,19 @@ def _iterate_stalls(
 ) -> Iterator[StalledStandby]:
     before = {one.name: one for one in previous}
     written = status.write_lsn
-    if synchronous_commit == "remote_apply" and not status.waiting_commits:
-        # A standby reports its replay LSN promptly only while a commit waits for it.
-        # Otherwise it may take 10 s (wal_receiver_status_interval), which is not a
-        # hang.
-        synchronous_commit = "on"
     for sender in status.senders:
-        flushed = confirmed_position(sender, synchronous_commit)
         name = sender_key(sender.application_name)
+        last = before.get(name)
+        flushed = confirmed_position(sender, synchronous_commit)
+        goes_on = last and last.flushed == flushed and last.lasted >= REPLACED_AFTER
+        is_idle = synchronous_commit == "remote_apply" and not status.waiting_commits
+        if is_idle and not goes_on:
+            # A standby reports its replay LSN promptly only while a commit waits for it.
+            # Otherwise it may take 10 s (wal_receiver_status_interval), which is not a
+            # hang. Its removal ends the wait, but not a stall that was already found.
+            flushed = sender.flush_lsn
         if flushed is None or written is None or flushed >= written:
             continue
-        last = before.get(name)
         if last is None or last.flushed != flushed:
             yield StalledStandby(name, flushed, now, 0.0)
         else:

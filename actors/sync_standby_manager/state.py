@@ -9,6 +9,7 @@ from regnal.actors.shared.cross_site import (
 from regnal.actors.shared.upgrade import parse_upgrade, standby_wait
 from regnal.actors.sync_standby_manager.plan import Voters
 from regnal.actors.sync_standby_manager.stalled_standbys import (
+    CommitWait,
     StalledStandby,
 )
 from regnal.actors.sync_standby_manager.takeover_state import (
@@ -141,7 +142,7 @@ class SyncManager(Facts):
     """True if the message just received is an observation of PostgreSQL."""
 
     look_until: Instant = 0.0
-    """Time until which a recently started member is expected to begin streaming."""
+    """Time until which a recently started or recovered member is expected to begin streaming."""
 
     watch_until: Instant = 0.0
     """Time until which polls watch for another connection using a synchronous standby's
@@ -154,11 +155,13 @@ class SyncManager(Facts):
     silences: tuple[StalledStandby, ...] = ()
     """Standbys that had unconfirmed WAL at the last observation."""
 
-    is_watching: bool = False
-    """True while a synchronous standby with unconfirmed WAL is being polled frequently."""
+    commit_wait: CommitWait | None = None
+    """None unless the record says that commits wait for named standbys."""
 
-    watch_due: bool = False
-    """True if the current message requires scheduling another such poll."""
+    unsteady_until: Instant = 0.0
+    """Deadline after such a wait until which a stalled voter keeps its vote. The first
+    observation at or after it resets it to 0.
+    """
 
     takeover: TakeoverPermission = field(default_factory=TakeoverPermission)
     """The state of the permission for standbys to take over early."""
@@ -269,6 +272,16 @@ class SyncManager(Facts):
             or self.resting
             or self.looking_twice
             or (self.key is not None and self.key.revision == UNKNOWN_REVISION)
+        )
+
+    @property
+    def is_watching(self) -> bool:
+        """True while commits wait or a synchronous standby stalls, which needs frequent polls."""
+        if not (self.is_synchronous and self.is_primary):
+            return False
+        return self.commit_wait is not None or any(
+            (one.is_recorded or one.lasted > 0) and one.name in self.synchronous
+            for one in self.silences
         )
 
     def recently_missed_heartbeats(self, now: Instant) -> MissedHeartbeats | None:

@@ -9,8 +9,12 @@ from regnal.actors.sync_standby_manager.impostors import update_impostors
 from regnal.actors.sync_standby_manager.plan import Voters
 from regnal.actors.sync_standby_manager.situation import foreign_senders
 from regnal.actors.sync_standby_manager.stalled_standbys import (
+    REMOVED_AFTER,
+    CommitWait,
     StalledStandby,
     find_stalls,
+    give_up_blockers,
+    with_recorded_stall,
 )
 from regnal.actors.sync_standby_manager.state import (
     UNKNOWN_REVISION,
@@ -52,6 +56,7 @@ from regnal.messages.postgres import (
     SynchronousStandbysRefused,
     SynchronousStandbysSet,
 )
+from regnal.messages.service import ConfirmationChanged, ServiceChanged
 from regnal.messages.settings import ConfigurationApplied, ConfigurationRejected
 from regnal.messages.synchronous_standby_names import (
     BLOCK_COMMITS,
@@ -92,6 +97,9 @@ FOLLOWER_TIMEOUT: Seconds = 1.0
 REMOTE_FOLLOWER_TIMEOUT: Seconds = 3.0
 """The same for a standby at another site, which may be the restarting former leader."""
 
+UNSTEADY_DURATION: Seconds = 10.0
+"""Time after a wait of commits for which no voter counts as reliable."""
+
 RECONNECT_WINDOW: Seconds = 30.0
 """Time within which a terminated connection that used a standby's name would reconnect."""
 
@@ -121,6 +129,10 @@ def update(
                 _apply_snapshot(before.cluster, remember_upgrade(manager, view), now)
             )
             updated = update_impostors(updated, now)
+            if (wait := updated.commit_wait) is not None:
+                updated = replace(
+                    updated, commit_wait=replace(wait, store_answers=True)
+                )
             if updated.takeover.asked_at is None:
                 return updated
             return replace(
@@ -152,6 +164,8 @@ def update(
                 or now < max(manager.look_until, manager.watch_until)
             )
             return replace(manager, look_due=name == POLL_TIMER and expected)
+        case ServiceChanged() | ConfirmationChanged():
+            return _apply_record(manager, message, now)
         case TakeoverDue() if wants_remote_standby(manager):
             return replace(manager, site_takeover=message)
         case ShutdownRequested():
@@ -164,6 +178,31 @@ def update(
             return _apply_write_result(manager, message, now)
         case _:
             return _update_from_postgres(before, manager, message, now)
+
+
+def _apply_record(
+    manager: SyncManager, change: ServiceChanged | ConfirmationChanged, now: Instant
+) -> SyncManager:
+    """Note what the record of the service reports, and poll at once if that may need a change."""
+    match change:
+        case ServiceChanged(obstacle="standbys", standbys=names) if names:
+            updated = replace(manager, commit_wait=manager.commit_wait or CommitWait())
+        case ServiceChanged():
+            updated = replace(manager, commit_wait=None)
+        case ConfirmationChanged(standby=name, flushed=int(flushed)):
+            since = now - change.first_seen_ago
+            stall = StalledStandby(name, flushed, since, 0.0, is_recorded=True)
+            updated = replace(
+                manager, silences=with_recorded_stall(manager.silences, stall)
+            )
+        case ConfirmationChanged(standby=name, state="confirming") if (
+            name not in manager.synchronous
+        ):
+            # It may have been given up, and is to be added again as soon as it has caught up.
+            return replace(manager, look_until=now + FAST_POLL_DURATION, look_due=True)
+        case _:
+            return manager
+    return replace(updated, look_due=updated.is_watching)
 
 
 def _apply_acknowledgments(
@@ -340,8 +379,11 @@ def _update_from_postgres(
                 is_observed=True,
                 followers_until=_clear_if_reached(manager.followers_until, now),
                 remote_until=_clear_if_reached(manager.remote_until, now),
+                unsteady_until=now + UNSTEADY_DURATION
+                if manager.commit_wait
+                else _clear_if_reached(manager.unsteady_until, now),
             )
-            updated = _apply_status(_watch_stalled_standbys(updated), status)
+            updated = _apply_status(updated, status)
             updated = update_impostors(updated, now)
             return update_upgrade_wait(_account_for_foreign_senders(updated, now), now)
         case PhaseChanged(phase=phase):
@@ -478,24 +520,16 @@ def _update_stalls(
         settings.retry_timeout / 2,
         settings.synchronous_commit,
     )
+    # A leader that can send but not receive must not empty `sync`, because it is about to stop
+    # and no member could replace it. Both early removals therefore need a response of the DCS.
+    if manager.commit_wait and manager.commit_wait.store_answers:
+        limit = settings.takeover_after or REMOVED_AFTER
+        stalls = give_up_blockers(stalls, manager.synchronous, limit)
     if manager.recently_missed_heartbeats(now) is None:
         return stalls
-    # The revocation shows that the DCS responds. A leader that can send but not receive
-    # must not empty `sync`, because it is about to stop and no member could replace it.
+    # Here, the revocation of the permission is that response.
     may_remove = manager.takeover.heard == "few" and not manager.takeover.may_be_taken
     return tuple(one.with_missed_heartbeats(may_remove=may_remove) for one in stalls)
-
-
-def _watch_stalled_standbys(manager: SyncManager) -> SyncManager:
-    """Poll again soon if a synchronous standby has unconfirmed WAL.
-
-    The confirmation may only be in flight. A standby that has made progress by the next
-    poll is not polled again before the next cycle.
-    """
-    stalled = [one for one in manager.silences if one.name in manager.synchronous]
-    lasting = any(one.lasted > 0 for one in stalled)
-    watching = lasting or (bool(stalled) and not manager.is_watching)
-    return replace(manager, is_watching=watching, watch_due=watching)
 
 
 def _account_for_foreign_senders(manager: SyncManager, now: Instant) -> SyncManager:

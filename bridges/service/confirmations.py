@@ -116,7 +116,8 @@ class Confirmations:
             state: ConfirmationState = "silent" if silence else "confirming"
             if state != standby.state:
                 standby.state, standby.silence = state, silence
-                yield _change(name, state, silence or latest, now)
+                flushed = seen.flushed if silence else None
+                yield _change(name, state, silence or latest, now, flushed)
 
     def forget(self, now: Instant) -> Iterator[ConfirmationChanged]:
         """Record that the standbys' states are no longer known."""
@@ -149,11 +150,16 @@ def _find_silence(
 
 
 def _change(
-    name: str, state: ConfirmationState, transition: Transition, now: Instant
+    name: str,
+    state: ConfirmationState,
+    transition: Transition,
+    now: Instant,
+    flushed: LSN | None = None,
 ) -> ConfirmationChanged:
     return ConfirmationChanged(
         standby=name,
         state=state,
+        flushed=flushed,
         former_seen_ago=transition.former_seen_ago(now),
         first_seen_ago=now - transition.first_seen_at,
     )

@@ -80,7 +80,7 @@ class Network:
         if self.slow:
             delay += self.slow.get(sender, 0.0) + self.slow.get(receiver, 0.0)
         if self.loss:
-            delay += self._retransmission_delay(sender, receiver)
+            delay += self.retransmission_delay(sender, receiver)
         return delay
 
     def heal(self) -> None:
@@ -89,7 +89,8 @@ class Network:
             faults.clear()
         self.without_replication.clear()
 
-    def _retransmission_delay(self, sender: str, receiver: str) -> Seconds:
+    def retransmission_delay(self, sender: str, receiver: str) -> Seconds:
+        """Draw the time by which packet loss delays one message."""
         share = max(self.loss.get(sender, 0.0), self.loss.get(receiver, 0.0))
         delay, pause = 0.0, RETRANSMISSION_TIMEOUT
         for _ in range(MAX_RETRANSMISSIONS):

@@ -47,6 +47,9 @@ class Replication:
         self._sent_until: dict[MemberName, Instant] = {}
         """For each standby on a thin link, the time up to which its bandwidth is used up."""
 
+        self._resent_at: dict[MemberName, Instant] = {}
+        """For each standby on a lossy link, when the WAL that is under way gets through."""
+
     def server_at(self, hosts: str | None) -> SimulatedPostgres | None:
         """Return the server that a connection to `hosts` selects, or None. From a list
         of several hosts, only a primary is selected. Host names are case-insensitive.
@@ -128,12 +131,27 @@ class Replication:
         server.streaming = connects and not server.has_diverged_from(source)
         if server.streaming:
             server.sender = source.member
-            self._receive(server, source, now)
+            if not self._awaits_retransmission(server, source, now):
+                self._receive(server, source, now)
             return
         if connects and reports_from_old_timeline(server, source):
             self._report_position(server, source)
         if was_streaming:
             self._on_stream_end(name, server.lsn)
+
+    def _awaits_retransmission(
+        self, server: SimulatedPostgres, source: SimulatedPostgres, now: Instant
+    ) -> bool:
+        name, network = server.member, self._network
+        is_lossy = not network.loss.keys().isdisjoint((name, source.member))
+        if is_lossy and server.lsn < source.lsn:
+            if name not in self._resent_at:
+                delay = network.retransmission_delay(source.member, name)
+                self._resent_at[name] = now + delay
+            if now < self._resent_at[name]:
+                return True
+        self._resent_at.pop(name, None)
+        return False
 
     def _receive(
         self, server: SimulatedPostgres, source: SimulatedPostgres, now: Instant

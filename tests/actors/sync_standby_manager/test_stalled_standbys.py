@@ -1,19 +1,25 @@
 """An unresponsive synchronous standby is replaced quickly, or eventually removed."""
 
+import pytest
+
 from regnal.actors.sync_standby_manager.state import SyncManager
-from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import Message
+from regnal.messages.dcs_commands import ReadCluster
 from regnal.messages.postgres import ObservePostgres
+from regnal.messages.service import ConfirmationChanged, ServiceChanged
 from regnal.messages.timers import SetTimer, TimerFired
 from tests.actors.builders import (
     ActorHarness,
     cluster_observed,
+    configured,
     member,
     primary,
     sender,
     tags,
 )
 from tests.actors.sync_standby_manager.scenarios import (
+    MEMBERS,
+    ON,
     QUORUM,
     STRICT,
     actions,
@@ -29,6 +35,19 @@ from tests.actors.sync_standby_manager.scenarios import (
 
 SET_POLL_TIMER = SetTimer(name="sync_standby_manager:look", at=100.5)
 POLL_TIMER_FIRED = TimerFired(name="sync_standby_manager:look", due_at=0)
+TAKEOVER = configured(synchronous_mode="on", takeover_after=2)
+SNAPSHOT = cluster_observed(*MEMBERS, sync=key("pg2"))
+SILENT = ConfirmationChanged(
+    standby="pg2", state="silent", flushed=1000, former_seen_ago=2, first_seen_ago=1
+)
+SERVING = ServiceChanged(state="serving", former_seen_ago=1, first_seen_ago=0)
+WAITING = ServiceChanged(
+    state="stalled",
+    obstacle="standbys",
+    standbys=("pg2",),
+    former_seen_ago=2,
+    first_seen_ago=1,
+)
 
 
 def behind(*names: str, by: int = 100, value: str = "pg2", lsn: int = 1000) -> Message:
@@ -97,26 +116,82 @@ def test_replacement_stays_when_unresponsive_standby_recovers() -> None:
     assert actions(harness) == ()
 
 
-def test_standby_with_unconfirmed_wal_is_polled_again_soon() -> None:
-    harness = leading("pg2", sync=key("pg2"), value="pg2")
-    harness = harness.receive(behind("pg2"))
-    assert actions(harness) == (SET_POLL_TIMER,)
-    harness = harness.receive(POLL_TIMER_FIRED, at=100.5)
-    assert actions(harness) == (ObservePostgres(),)
-    harness = harness.receive(behind("pg2"))
-    assert harness.of(SetTimer)[0].at == 101.0
-
-
-def test_lagging_standby_is_polled_twice_per_cycle() -> None:
-    harness = leading("pg2", sync=key("pg2"), value="pg2")
-    harness = harness.receive(behind("pg2", lsn=1000)).receive(
-        POLL_TIMER_FIRED, at=100.5
-    )
+def test_standby_that_is_recorded_as_silent_is_polled_at_once_and_again_soon() -> None:
+    harness = leading("pg2", sync=key("pg2"), value="pg2").receive(SILENT)
+    assert actions(harness) == (ObservePostgres(), SET_POLL_TIMER)
+    harness = harness.receive(behind("pg2")).receive(POLL_TIMER_FIRED, at=100.5)
+    assert harness.of(ObservePostgres)
     harness = harness.receive(behind("pg2", lsn=2000))
-    assert actions(harness) == ()
-    assert harness.receive(POLL_TIMER_FIRED).emitted == ()
-    harness = harness.receive(behind("pg2", lsn=3000), at=110.0)
-    assert harness.of(SetTimer)[0].at == 110.5
+    assert harness.receive(POLL_TIMER_FIRED, at=101.0).emitted == ()
+
+
+def test_wal_in_flight_causes_no_poll() -> None:
+    harness = leading("pg2", sync=key("pg2"), value="pg2")
+    assert actions(harness.receive(behind("pg2"))) == ()
+
+
+def commits_waiting(settings: Message = TAKEOVER) -> ActorHarness[SyncManager]:
+    """Return a primary whose record says that commits have waited for pg2 for a second."""
+    harness = leading("pg2", sync=key("pg2"), value="pg2", settings=settings)
+    harness = harness.receive(SILENT, WAITING, behind("pg2"))
+    assert harness.of(ReadCluster)
+    return harness
+
+
+@pytest.mark.parametrize(("settings", "at"), [(TAKEOVER, 101.0), (ON, 102.0)])
+def test_standby_for_which_commits_wait_is_removed_early(settings, at) -> None:
+    harness = commits_waiting(settings).receive(SNAPSHOT)
+    harness = observed_at(harness, behind("pg2"), at - 0.1)
+    assert changes(harness) == ()
+    harness = observed_at(harness, behind("pg2"), at)
+    assert writes(harness) == ()
+    assert sets(harness.receive(written())) == ""
+
+
+def test_leader_that_hears_nothing_from_the_dcs_keeps_its_successor() -> None:
+    assert changes(observed_at(commits_waiting(), behind("pg2"), 104.0)) == ()
+
+
+def test_standby_that_advances_is_kept_although_commits_wait() -> None:
+    harness = commits_waiting().receive(SNAPSHOT)
+    for step in range(1, 20):
+        slow = behind("pg2", lsn=1000 + step)
+        for now in (100.0 + 2 * step, 101.9 + 2 * step):
+            harness = harness.receive(slow, at=now)
+            assert changes(harness) == ()
+
+
+def test_silent_standby_is_kept_once_commits_no_longer_wait() -> None:
+    harness = commits_waiting().receive(SNAPSHOT, SERVING)
+    assert changes(observed_at(harness, behind("pg2"), 104.0)) == ()
+
+
+def test_standby_that_replays_nothing_is_removed_under_remote_apply() -> None:
+    """The record calls it confirming, because it flushes all WAL."""
+    settings = configured(
+        synchronous_mode="on", takeover_after=2, synchronous_commit="remote_apply"
+    )
+    stuck = primary(
+        senders=(sender("pg2", 1000).model_copy(update={"replay_lsn": 900}),),
+        synchronous_standby_names="pg2",
+        waiting_commits=1,
+    )
+    harness = leading("pg2", sync=key("pg2"), value="pg2", settings=settings)
+    harness = observed_at(harness.receive(WAITING, SNAPSHOT), stuck, 100.0, 101.9)
+    assert changes(harness) == ()
+    harness = observed_at(harness, stuck, 102.0)
+    assert writes(harness) == ()
+    released = primary(senders=stuck.status.senders, synchronous_standby_names="")
+    harness = harness.receive(written(), in_force(""), SERVING, released)
+    assert changes(harness) == ()
+
+
+def test_removed_standby_is_polled_as_soon_as_it_confirms_again() -> None:
+    harness = observed_at(commits_waiting(ON).receive(SNAPSHOT), behind("pg2"), 102.0)
+    harness = harness.receive(written(), in_force(""), SERVING)
+    harness = observed_at(harness, behind("pg2", value=""), 130.0)
+    confirming = SILENT.model_copy(update={"state": "confirming", "flushed": None})
+    assert harness.receive(confirming).of(ObservePostgres)
 
 
 def test_unresponsive_asynchronous_standby_is_ignored() -> None:
@@ -140,13 +215,18 @@ def test_gap_in_observations_does_not_count_against_standby() -> None:
     assert changes(harness) == ()
 
 
-def test_strict_mode_replaces_unresponsive_standby_with_placeholder() -> None:
-    """SYNC-03: commits wait for the next standby that connects."""
-    harness = leading("pg2", sync=key("pg2"), value="pg2", settings=STRICT)
-    harness = observed_at(harness, behind("pg2"), 100.0, 105.0, 110.0).receive(
-        written()
-    )
-    assert sets(harness) == PLACEHOLDER
+def test_strict_mode_keeps_an_unresponsive_standby_as_the_successor() -> None:
+    """SYNC-03: its removal would release no commit."""
+    harness = commits_waiting(STRICT).receive(SNAPSHOT)
+    assert changes(observed_at(harness, behind("pg2"), 105.0, 110.0, 115.0)) == ()
+
+
+def test_strict_mode_removes_an_unresponsive_standby_that_another_can_replace() -> None:
+    harness = commits_waiting(STRICT).receive(SNAPSHOT)
+    harness = observed_at(harness, behind("pg2"), 105.0, 110.0)
+    senders = (sender("pg2", 1000, sync_state="sync"), sender("pg3", 1100))
+    status = primary(senders=senders, synchronous_standby_names="pg2", write_lsn=1100)
+    assert writes(harness.receive(status)) == ()
 
 
 def test_recovered_standby_is_chosen_again() -> None:
@@ -170,6 +250,30 @@ def test_unresponsive_voter_is_removed_if_another_confirms() -> None:
     harness = observed_at(harness, one_unresponsive(value, "pg2", "pg3"), 101.0)
     assert sets(harness) == "ANY 1 (pg3)"
     assert writes(harness.receive(in_force("ANY 1 (pg3)"))) == ("pg3",)
+
+
+def test_unresponsive_voter_stays_for_a_while_after_commits_have_waited() -> None:
+    """On a lossy link, each voter stalls in turn, and commits need only the faster one."""
+    value = "ANY 1 (pg2,pg3)"
+    harness = leading(
+        "pg2", "pg3", sync=key("pg2", "pg3", quorum=1), value=value, settings=QUORUM
+    )
+    harness = harness.receive(WAITING, behind("pg2", "pg3", value=value), SERVING)
+    status = one_unresponsive(value, "pg2", "pg3")
+    harness = observed_at(harness, status, 105.0, 109.9)
+    assert changes(harness) == ()
+    assert sets(observed_at(harness, status, 110.0)) == "ANY 1 (pg3)"
+
+
+def test_no_voter_is_given_up_before_all_have_stalled_for_long_enough() -> None:
+    value = "ANY 1 (pg2,pg3)"
+    sync = key("pg2", "pg3", quorum=1)
+    harness = leading("pg2", "pg3", sync=sync, value=value, settings=QUORUM)
+    harness = harness.receive(SILENT, WAITING, cluster_observed(*MEMBERS, sync=sync))
+    both = behind("pg2", "pg3", value=value)
+    harness = observed_at(harness, both, 100.0, 102.5)
+    assert changes(harness) == ()
+    assert writes(observed_at(harness, both, 103.0)) == ()
 
 
 def test_voters_are_kept_if_all_are_unresponsive() -> None:
