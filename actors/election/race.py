@@ -43,6 +43,9 @@ election.
 REEVALUATION_INTERVAL = 2.0
 """Seconds after which a member that must not become the leader reevaluates."""
 
+_REASONS_OF_A_GRANT = ("FAILSAFE_GRANT", "PRIMARY_STILL_RUNS")
+"""The verdict concludes from these whether a primary continues in failsafe mode."""
+
 
 @logged_as("querying the other members, because the leader may have failed")
 def probe_the_members_on_suspicion(
@@ -330,7 +333,11 @@ def leave_the_lease_to_a_primary_without_a_store(
         if state.leader is not None or not state.peers_are_fresh(now):
             return None
         reason = because("FAILSAFE_GRANT", member=state.member)
-        if state.race.unfit is not None:
+        primary = running_primary(state.race.peers, state.member)
+        if primary is not None and primary.answered:
+            reason = because("PRIMARY_STILL_RUNS", member=primary.name)
+        unfit = state.race.unfit
+        if unfit == reason or (unfit and unfit.code not in _REASONS_OF_A_GRANT):
             return RuleResult(state, facts=facts)
         return RuleResult(
             replace(state, race=replace(state.race, unfit=reason)),

@@ -27,7 +27,7 @@ groups:
         # The omitted findings have rules of their own.
         expr: >-
           max by (scope, citus_group, code, subject) (regnal_cluster_finding{level!="note",
-          code!~"NO_LEADER|NO_WRITES|DCS_UNREACHABLE|PAUSED|NO_EARLY_TAKEOVER|TOO_FEW_SYNCHRONOUS_STANDBYS|CITUS_PROBLEM"})
+          code!~"NO_LEADER|NO_WRITES|DCS_UNREACHABLE|PRIMARY_WITHOUT_DCS|PAUSED|NO_EARLY_TAKEOVER|TOO_FEW_SYNCHRONOUS_STANDBYS|CITUS_PROBLEM"})
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -82,8 +82,9 @@ groups:
         annotations:
           summary: "{{ $labels.name }} in {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} has not reached the DCS for {{ $value | humanizeDuration }}"
           description: >-
-            Failover is impossible without the DCS, and the primary has been demoted unless failsafe
-            mode is enabled. Check that the DCS has a quorum and is reachable from this host.
+            There is no failover without the DCS. Writes continue if FailsafeModeIsActive fires too,
+            and have stopped if ClusterHasNoPrimary does. Check that the DCS has a quorum and is
+            reachable from this host.
 
       - alert: FailsafeModeIsActive
         expr: max by (scope, citus_group) (patroni_failsafe_mode_is_active) == 1
@@ -92,8 +93,8 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} is running without its DCS"
           description: >-
-            The primary accepts writes only while every member responds to it. Restore the DCS
-            first, and do not restart any member until then.
+            Writes continue, but only while every member responds to the primary, and there is no
+            failover. Restore the DCS first, and do not restart any member until then.
 
   - name: postgresql-replication
     rules:

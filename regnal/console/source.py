@@ -24,13 +24,19 @@ from regnal.messages.base import Instant, JsonText, MemberName, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
 from regnal.messages.settings import Settings
-from regnal.verdict.judge import WITHOUT_DCS, judge_cluster
+from regnal.verdict.dcs_outage import MemberReports, judge_without_dcs
+from regnal.verdict.judge import judge_cluster
 from regnal.verdict.model import Observations, Verdict
 from regnal.verdict.writes import Writes, write_availability
 
 SURVEY_LIFETIME: Seconds = 4.0
 """The time for which all clients share one survey, which bounds the load that they can
 put on the members.
+"""
+
+REPORT_LIFETIME: Seconds = 3 * SURVEY_LIFETIME
+"""The time for which a survey counts as evidence while the DCS is unreachable. An open
+page renews it sooner.
 """
 
 MISSED_CYCLES = 3
@@ -76,6 +82,7 @@ class ClusterConsole:
         self._recorded: ClusterView | None = None
         self._was_local_primary = False
         self._survey: _RunningSurvey | None = None
+        self._reported: tuple[Instant, MemberReports] | None = None
 
     def record(self, *, is_local_primary: bool) -> None:
         facts = self._facts()
@@ -116,18 +123,15 @@ class ClusterConsole:
             self.incidents.set_own(facts.member, own_incidents)
         view = facts.cluster
         members = view.members if view else ()
-        current, settings = _current_view(facts), facts.settings
         verdict = self._judge(facts)
         return {
             "verdict": verdict_document(verdict),
-            "writes": write_availability(current, settings)
-            if current and settings
-            else "unknown",
+            "writes": self._writes(facts),
             "upstreams": {
                 one.name: configured_upstream(view, one) for one in members if view
             },
             "problems": verdict.problems,
-            "blocked_actions": _blocked_actions(current),
+            "blocked_actions": _blocked_actions(_current_view(facts)),
             "cluster_incidents": self.incidents.rows(),
             "incidents_unknown": self.incidents.unknown,
             "lost_members": self._describe_absent(verdict),
@@ -142,12 +146,31 @@ class ClusterConsole:
 
     def _judge(self, facts: Facts) -> Verdict:
         view, settings = facts.cluster, facts.settings
-        if view is None or settings is None or facts.store_lost_at is not None:
-            return WITHOUT_DCS
-        if _has_missed_renewal(facts.lease, settings, self._clock()):
-            return WITHOUT_DCS
+        if view is None or settings is None:
+            return judge_without_dcs(settings, None)
+        if self._lacks_dcs(facts):
+            return judge_without_dcs(judged_settings(view, settings), self._reports())
         observed = Observations(time.time(), self._write_blocker())
         return judge_cluster(view, judged_settings(view, settings), observed)
+
+    def _lacks_dcs(self, facts: Facts) -> bool:
+        settings = facts.settings
+        if settings is None or facts.store_lost_at is not None:
+            return True
+        return _has_missed_renewal(facts.lease, settings, self._clock())
+
+    def _reports(self) -> MemberReports | None:
+        """Return the responses to the last survey, or None if there are no recent ones."""
+        if self._reported is None:
+            return None
+        asked_at, reports = self._reported
+        return reports if self._clock() < asked_at + REPORT_LIFETIME else None
+
+    def _writes(self, facts: Facts) -> Writes:
+        if facts.cluster and facts.settings and not self._lacks_dcs(facts):
+            return write_availability(facts.cluster, facts.settings)
+        reports = self._reports()
+        return "accepted" if reports and reports.accepts_writes else "unknown"
 
     def _describe_absent(self, verdict: Verdict) -> list[dict[str, Any]]:
         now = datetime.now(UTC).isoformat()
@@ -221,6 +244,7 @@ class ClusterConsole:
 
     async def _run_survey(self, view: ClusterView, now: Instant) -> Survey:
         survey = await survey_members(view, self._fetch)
+        self._reported = now, MemberReports(survey.peers, survey.troubles)
         for peer in survey.peers:
             if (peer.role, peer.state) == ("primary", "running"):
                 self._trends.confirm(peer.name, now)

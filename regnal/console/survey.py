@@ -55,6 +55,8 @@ class Survey(NamedTuple):
     peers: tuple[PeerStatus, ...]
     streams: dict[MemberName, Stream]
     backup: BackupStatus
+    troubles: dict[MemberName, str]
+    """The problem of each member that reports one."""
 
 
 def member_fetcher(options: Callable[[], ClientOptions]) -> Fetch:
@@ -92,7 +94,12 @@ async def survey_members(view: ClusterView, fetch: Fetch) -> Survey:
         if sender.get("state") in ("streaming", "catchup")
         and (key := sender_key(str(sender.get("application_name")))) in names
     }
-    return Survey(tuple(peer for peer, _ in statuses), streams, backup)
+    troubles = {
+        peer.name: str(document["trouble"])
+        for peer, document in statuses
+        if document.get("trouble")
+    }
+    return Survey(tuple(peer for peer, _ in statuses), streams, backup, troubles)
 
 
 async def _query_status(

@@ -7,13 +7,7 @@ from regnal.messages.cluster import ClusterView
 from regnal.messages.settings import Settings
 from regnal.verdict import dcs_layout, failover, members, writes
 from regnal.verdict.member_problems import member_problems
-from regnal.verdict.model import (
-    CLUSTER,
-    Finding,
-    Observations,
-    Severity,
-    Verdict,
-)
+from regnal.verdict.model import Finding, Observations, Severity, Verdict
 from regnal.verdict.sites import SITES, site_warnings
 
 
@@ -41,15 +35,3 @@ def judge_cluster(
 def _site_findings(view: ClusterView, settings: Settings) -> Iterator[Finding]:
     for text, remedy in site_warnings(view, settings):
         yield Finding(SITES, "warning", "sites", text, remedy)
-
-
-_DCS_UNREACHABLE = Finding(
-    "DCS_UNREACHABLE",
-    "critical",
-    CLUSTER,
-    "the DCS cannot be reached from here, so the state of the cluster is unknown",
-    "check the DCS servers and the network; a failover needs the DCS",
-)
-
-WITHOUT_DCS = Verdict((_DCS_UNREACHABLE,), {}, (), None, None)
-"""The verdict of a process that has no current snapshot to judge."""

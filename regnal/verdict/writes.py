@@ -17,6 +17,8 @@ from regnal.verdict.model import CLUSTER, Finding
 Writes = Literal["accepted", "refused", "standby", "unknown"]
 """Write availability. `standby` is a standby cluster, which never accepts writes."""
 
+_SIGNS_OF_A_PRIMARY = ("FAILSAFE_GRANT", "PRIMARY_STILL_RUNS", "PRIMARY_WITHOUT_DAEMON")
+
 
 def write_availability(view: ClusterView, settings: Settings) -> Writes:
     leader = view.leader_member
@@ -24,7 +26,9 @@ def write_availability(view: ClusterView, settings: Settings) -> Writes:
         if not view.initialize:
             return "unknown"  # The cluster is being created, or its keys were removed.
         # In these modes, a primary can continue without the leader key.
-        return "unknown" if settings.paused or settings.failsafe_mode else "refused"
+        if settings.paused:
+            return "unknown"
+        return _failsafe_writes(view) if settings.failsafe_mode else "refused"
     if leader is None or leader.state == "unknown":
         return "unknown"
     if leader.role == "standby_leader":
@@ -36,9 +40,37 @@ def write_availability(view: ClusterView, settings: Settings) -> Writes:
     return "unknown" if is_in_doubt or may_block_commits(view, settings) else "accepted"
 
 
+def _failsafe_writes(view: ClusterView) -> Writes:
+    """Return whether a primary continues in failsafe mode, although the leader key is gone.
+
+    It needs the consent of every member. A running Regnal standby that has given it queries
+    the primary, and publishes the result as its reason for staying out of the election.
+    """
+    members = view.members
+    if any(one.problem == "PRIMARY_STILL_RUNS" and _streams(one) for one in members):
+        return "accepted"
+    if any(
+        _runs_primary(one) or _streams(one) or one.problem in _SIGNS_OF_A_PRIMARY
+        for one in members
+    ):
+        return "unknown"
+    has_witness = any(one.runs_regnal and one.is_running for one in members)
+    return "refused" if has_witness else "unknown"
+
+
 def write_findings(view: ClusterView, settings: Settings) -> Iterator[Finding]:
     """Yield the reasons why writes are impossible, in doubt, or less safe than configured."""
     writes, leader = write_availability(view, settings), view.leader_member
+    if view.leader is None and writes == "accepted":
+        yield Finding(
+            "PRIMARY_WITHOUT_DCS",
+            "critical",
+            CLUSTER,
+            "the primary has lost its leader key, and accepts writes as long as it reaches "
+            "every member (failsafe_mode); there is no failover meanwhile",
+            "restore its connection to the DCS, and stop no member until then",
+        )
+        return
     if view.leader is None:
         is_down = writes == "refused"
         effect = "does not accept" if is_down else "may not accept"
@@ -155,6 +187,10 @@ def may_block_commits(view: ClusterView, settings: Settings) -> bool:
     return sync is None or not any(
         one.is_running and sync.lists(one.name) for one in view.members if one != leader
     )
+
+
+def _streams(member: MemberView) -> bool:
+    return member.replication_state == "streaming"
 
 
 def _runs_primary(member: MemberView) -> bool:

@@ -176,6 +176,26 @@ def test_client_without_certificate_is_rejected(group: MachineGroup) -> None:
     assert "certificate" in refused
 
 
+def test_writes_continue_without_etcd(group: MachineGroup, client: Client) -> None:
+    """The members accept the leader's failsafe requests with the tutorial's certificates."""
+    primary = leader(group)
+    postmaster = "head -1 /var/lib/postgresql/15/main/postmaster.pid"
+    status = f"curl --silent --cacert /etc/regnal/tls/authority.crt https://{primary.address}:8008/patroni"
+    before = primary.run(postmaster)
+    on_all(members(group), lambda member: member.run("systemctl stop etcd"))
+    try:
+        wait_for(
+            "failsafe mode", lambda: "failsafe_mode_is_active" in primary.run(status)
+        )
+        client.is_writing(to=primary)
+        report = primary.run(with_exports("regnalctl list 2>&1 || true"))
+    finally:
+        on_all(members(group), lambda member: member.run("systemctl start etcd"))
+    assert f"{primary.name} accepts writes, and continues" in report, report
+    wait_until_complete(group)
+    assert (leader(group), primary.run(postmaster)) == (primary, before)
+
+
 def test_certificates_are_renewed_without_restart(
     group: MachineGroup, client: Client
 ) -> None:

@@ -23,11 +23,13 @@ const headline = (overview, probeOf) => `${LEVELS[overview.verdict.level]}: ${de
 
 function describeMembers(overview, probeOf) {
   const leader = leaderOf(overview);
+  const lacksDcs = overview.verdict.findings.some((one) => one.code === "DCS_UNREACHABLE");
+  if (overview.writes === "accepted" && (lacksDcs || !leader)) return "writes continue, but there is no failover without the DCS";
   if (!overview.cluster_is_known) return "the leader is unknown";
   if (!leader) return "no leader";
   if (overview.verdict.level === "down") return `${leader.name} accepts no writes`;
   // Without the DCS, the absent members are not known either.
-  if (overview.verdict.findings.some((one) => one.code === "DCS_UNREACHABLE")) return `${leader.name} was the last known leader`;
+  if (lacksDcs) return `${leader.name} was the last known leader`;
   const others = overview.cluster.members.filter((one) => one !== leader);
   const streaming = others.filter((one) => one.state === "streaming" && probeOf(one.name)?.answered !== false);
   // The key of a failed standby remains until it expires, so its state counts only after a probe.

@@ -38,6 +38,8 @@ from regnal.cli.table import FORMATS, Format, print_table
 from regnal.cli.terminal import CLEAR_SCREEN
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
+from regnal.operations.dcs_client import is_dcs_outage
+from regnal.operations.errors import CommandError
 from regnal.operations.groups import Groups
 from regnal.operations.settings import ClusterSettings
 
@@ -121,7 +123,7 @@ def list_command(
         if timestamp:
             click.echo(datetime.now().astimezone().strftime("%Y-%m-%d %H:%M:%S"))
         for cluster in clusters:
-            groups = cluster.read()
+            groups = _read(session, cluster)
             is_table = output == "pretty"
             print_members(
                 groups,
@@ -156,7 +158,7 @@ def topology_command(
 
     def show() -> None:
         for cluster in clusters:
-            groups = cluster.read()
+            groups = _read(session, cluster)
             ages = _ask_ages(session, groups, "pretty", age)
             blocker = cluster.find_write_blocker()
             print_members(groups, tree=True, ages=ages, write_blocker=blocker)
@@ -173,6 +175,19 @@ def _clusters(
         return []
     scopes = names or (session.scope(None),)
     return [session.groups(name, group) for name in scopes]
+
+
+def _read(session: CtlSession, handle: GroupsHandle) -> Groups:
+    """Read the cluster. If the DCS does not respond, add to the error whether writes continue."""
+    try:
+        return handle.read()
+    except CommandError as error:
+        if not is_dcs_outage(error) or is_patronictl():
+            raise
+        module = import_module("regnal.cli.ctl.dcs_outage")  # lazily, as in `_ask_ages`
+        cluster = handle.cluster
+        lines = module.ask_local_daemon(session, cluster.scope, cluster.group)
+        raise CommandError("\n".join([str(error), *lines])) from error
 
 
 def _ask_ages(

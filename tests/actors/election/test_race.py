@@ -745,6 +745,17 @@ def test_failsafe_grant_blocks_race_for_ttl() -> None:
     assert decide(fresh, at=NOW + 30).rule == "acquire_as_the_best_candidate"
 
 
+def test_a_member_with_a_failsafe_grant_reports_whether_the_primary_runs() -> None:
+    """P-FSAFE-06: the verdict has no other evidence once the primary's keys have expired."""
+    granted = because("FAILSAFE_GRANT", member="pg1")
+    running = because("PRIMARY_STILL_RUNS", member="pg2")
+    given = replace(PROMISED, race=replace(RUNNING.race, unfit=granted))
+    step = decide(given)
+    assert CandidacyJudged(reason=running) in step.emitted
+    stopped = replace(PROMISED, race=replace(PROMISED.race, unfit=running))
+    assert CandidacyJudged(reason=granted) in decide(stopped).emitted
+
+
 def test_leader_makes_no_failsafe_grant() -> None:
     """P-FSAFE-04: the `rest` actor rejects the failsafe request, because this member is
     the leader.
