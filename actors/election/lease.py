@@ -8,6 +8,7 @@ import json
 from regnal.actors.election.actions import demote
 from regnal.actors.election.state import Election, Informed
 from regnal.actors.rule_list import RuleResult, logged_as
+from regnal.actors.shared.lease_margins import renewal_interval
 from regnal.actors.shared.slot_positions import positions_of
 from regnal.messages.base import Instant, MemberName
 from regnal.messages.cluster import ClusterView
@@ -17,6 +18,11 @@ from regnal.messages.reasons import because
 
 FAILSAFE_TIMEOUT = 2.0
 """Seconds that members have to respond to a failsafe request (docs/wire-contract.md 4.11)."""
+
+MAX_RESERVE_SHARE = 2 / 3
+"""Largest part of a short lease that is reserved for a failsafe request. The rest lets a healthy
+DCS respond first, and separates one request from the next.
+"""
 
 
 @logged_as("demoting self because I do not have the lock and I was a leader")
@@ -61,15 +67,12 @@ def ask_the_members_before_stepping_down(
     DCS during the outage (P-FSAFE-01, P-FSAFE-06).
     """
     settings, cluster = state.settings, state.cluster
-    if not settings.failsafe_mode:
-        return None
-    if state.paused or not state.is_writable or state.lease.until is None:
+    if state.paused or not state.is_writable:
         return None
     if state.failsafe.asked or state.lease.refused:
         return None
-    if state.store_lost_at is None and not state.lease.renewal_failed:
-        return None
-    if state.lease_remaining(now) > state.margin + 2 * FAILSAFE_TIMEOUT:
+    due_at = failsafe_request_at(state)
+    if due_at is None or now < due_at:
         return None
     targets = _failsafe_targets(cluster, state.member)
     document = json.dumps(
@@ -88,6 +91,29 @@ def ask_the_members_before_stepping_down(
         ),
         facts={"lease_left": state.lease_remaining(now)},
     )
+
+
+def failsafe_request_at(state: Election) -> Instant | None:
+    """Return when to ask the members to extend the lease, or None if there is no reason to.
+
+    A renewal that is merely unanswered is a reason too. With a watchdog or a short lease, the
+    primary would otherwise have to stop at the moment at which that renewal times out.
+
+    An extension is repeated while `retry_timeout` is left of it. A DCS that returns with an expired
+    key rejects the renewal, and the primary must then acquire a new lease in the remaining time.
+    """
+    settings, lease, step_down_at = state.settings, state.lease, state.step_down_at
+    if settings is None or not settings.failsafe_mode or step_down_at is None:
+        return None
+    usable = (lease.ttl or settings.ttl) - state.margin
+    if state.store_lost_at is None and not lease.renewal_failed:
+        if lease.asking != "renew":
+            return None
+        usable -= renewal_interval(settings, lease.ttl)
+    reserve = 2 * FAILSAFE_TIMEOUT
+    if state.failsafe.active and not state.failsafe.has_failed:
+        reserve = settings.retry_timeout + FAILSAFE_TIMEOUT
+    return step_down_at - min(reserve, usable * MAX_RESERVE_SHARE)
 
 
 def _failsafe_targets(cluster: ClusterView, me: MemberName) -> tuple[ProbeTarget, ...]:

@@ -9,7 +9,7 @@ from math import inf
 
 from regnal.actors.election.actions import release_lease
 from regnal.actors.election.leader_shutdown import successor_deadline
-from regnal.actors.election.lease import FAILSAFE_TIMEOUT
+from regnal.actors.election.lease import failsafe_request_at
 from regnal.actors.election.pitr import reason_to_leave_the_data
 from regnal.actors.election.state import (
     CRASH_COUNT_TIMEOUT,
@@ -249,10 +249,7 @@ def next_wakeup_time(state: Election, now: Instant) -> Instant | None:
     if now - state.following.told_at < STREAM_TIMEOUT:
         instants.append(state.following.looked_at + POLL_INTERVAL)
     if state.lease.until is not None and state.settings is not None:
-        step_down_at = state.lease.until - state.margin
-        instants.append(step_down_at)
-        if state.settings.failsafe_mode:
-            instants.append(step_down_at - 2 * FAILSAFE_TIMEOUT)
+        instants += (state.step_down_at, failsafe_request_at(state))
     if state.starting_since is not None and state.settings is not None:
         instants.append(state.starting_since + state.primary_start_timeout)
     if state.requests.reinitialize is not None:

@@ -171,6 +171,11 @@ class FailsafeState:
 
     active: bool = False
     asked: bool = False
+    has_failed: bool = False
+    """True if a member did not accept the early repetition of an extension. The leader asks
+    once more, just before it must stop.
+    """
+
     promised_until: Instant | None = None
     """Time until which this member must not request the lease, because it allowed a
     primary to continue in failsafe mode (P-FSAFE-06).

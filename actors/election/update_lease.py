@@ -114,8 +114,13 @@ def apply_lease_result(state: Election, message: Message, now: Instant) -> Elect
             )
         case FailsafeAnswered() if state.lease.until is not None:
             if failsafe_expiry(state.lease.until, message, state.settings) is None:
-                return state
-            failsafe = replace(state.failsafe, active=True, asked=False)
+                if not state.failsafe.active or state.failsafe.has_failed:
+                    return state
+                failsafe = replace(state.failsafe, asked=False, has_failed=True)
+                return replace(state, failsafe=failsafe)
+            failsafe = replace(
+                state.failsafe, active=True, asked=False, has_failed=False
+            )
             return replace(state, failsafe=failsafe, lease=lease)
         case _:
             return state

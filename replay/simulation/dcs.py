@@ -42,6 +42,8 @@ NEW_IDENTITY_PROBABILITY = 0.5
 or from a backup.
 """
 
+ELECTION_AFTER_STALL_PROBABILITY = 0.3
+
 WATCH_DELAY = (0.001, 0.01)
 """Minimum and maximum delay, in seconds, between a change and its delivery to a
 watcher.
@@ -61,6 +63,9 @@ class SimulatedDCS:
         self.behavior = behavior
         self._watchers: dict[MemberName, Watcher] = {}
         self.is_down = False
+        self.held: list[Callable[[], None]] | None = None
+        """The requests that wait for the stalled disks, or None if the disks work."""
+
         self._delivered_at: dict[MemberName, Instant] = {}
         """The delivery time of the latest change for each watcher, used to keep
         notifications in order.
@@ -120,9 +125,31 @@ class SimulatedDCS:
 
     def come_back(self) -> None:
         self.is_down = False
+        self.held = None
         if self._returns_with is not None:
             self._restore(self._returns_with)
         self.restart_lease_timers()
+
+    def stall(self) -> None:
+        """Accept requests without processing them, as when the disks of all servers hang."""
+        self.is_down = True
+        self.held = self.held or []
+
+    def end_stall(self) -> None:
+        """Process the held requests, even those that their senders have given up.
+
+        No election restarts the lease timers, unless this DCS happens to hold one.
+        """
+        held, self.held = self.held, None
+        if held is None:
+            return
+        if self._scheduler.rng.random() < ELECTION_AFTER_STALL_PROBABILITY:
+            self.restart_lease_timers()
+        if not self.is_losing_data:
+            self.is_down = False
+        self.expire()
+        for request in held:
+            request()
 
     def _restore(self, keys: ClusterKeys) -> None:
         """Replace all keys with `keys`. Revisions continue from the restored value, so

@@ -110,7 +110,7 @@ class SimulatedDCSBridge:
         """Execute a DCS command. Return False if the command is for another bridge."""
         command = envelope.message
         if isinstance(command, ReadCluster):
-            self._send_to_dcs(lambda: self._read(self._cluster.dcs.view()))
+            self._send_to_dcs(lambda: self._read(command))
         elif isinstance(command, WriteCommand):
             self._send_request(envelope, command, lambda: self._write(command))
         elif isinstance(command, LeaseCommand):
@@ -140,11 +140,15 @@ class SimulatedDCSBridge:
         delay = network.latency(DCS_ENDPOINT, self._member.name)
         self._cluster.scheduler.after(delay, event)
 
-    def _read(self, view: ClusterView) -> None:
+    def _read(self, command: ReadCluster) -> None:
+        scheduler = self._cluster.scheduler
         if self._is_connected():
+            view = self._cluster.dcs.view()
             late = self._cluster.dcs.read_lag
             deliver = partial(self._on_snapshot, view, was_requested=True)
-            self._cluster.scheduler.after(late, lambda: self._send_from_dcs(deliver))
+            scheduler.after(late, lambda: self._send_from_dcs(deliver))
+        elif self._cluster.dcs.held is not None and scheduler.now < command.deadline:
+            scheduler.after(RETRY_INTERVAL, lambda: self._read(command))
         else:
             self._mark_unreachable(always=True)
 
@@ -249,6 +253,10 @@ class SimulatedDCSBridge:
 
         def arrive() -> None:
             # A request that was sent arrives even if its sender has since died.
+            held = self._cluster.dcs.held
+            if held is not None and network.can_deliver(me, DCS_ENDPOINT):
+                held.append(arrive)
+                return
             if self._cluster.dcs.is_down or not network.can_deliver(me, DCS_ENDPOINT):
                 scheduler.after(RETRY_INTERVAL, retry)
                 return

@@ -330,6 +330,16 @@ def _dcs_down(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     return end
 
 
+def _stall_dcs(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
+    cluster.dcs.stall()
+
+    def end() -> None:
+        cluster.dcs.end_stall()
+        _reconnect(cluster)
+
+    return end
+
+
 def _dcs_unreachable(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     return _cut(cluster, *((name, DCS_ENDPOINT) for name in cluster.members))
 
@@ -505,6 +515,7 @@ INJECTORS: Mapping[FaultKind, InjectFault] = {
     "slow_network": _impair_links(lambda network: network.slow),
     "lossy_network": _impair_links(lambda network: network.loss),
     "store_down": _dcs_down,
+    "stall_store": _stall_dcs,
     "store_unreachable": _dcs_unreachable,
     "lose_answers": _set_amount(lambda cluster, _: cluster, "lossy"),
     "late_request": _late_request,

@@ -197,6 +197,11 @@ KINDS: dict[FaultKind, FaultSpec] = {
         "network", "packets are lost and retransmitted", amount="share"
     ),
     "store_down": FaultSpec("store", "the DCS has no leader or no quorum", targets=0),
+    "stall_store": FaultSpec(
+        "store",
+        "the DCS's disks hang; leases expire, and requests apply late",
+        targets=0,
+    ),
     "store_unreachable": FaultSpec(
         "store", "no member reaches the DCS; leases expire", targets=0
     ),

@@ -226,9 +226,9 @@ PROFILES: Mapping[str, Profile] = {
         _one_of(*PARTITIONS),
     ),
     "dcs-outages": Profile(
-        "the DCS loses its leader, its quorum, responses or keys",
+        "the DCS loses its leader, its quorum, responses or keys, or its disks hang",
         0.2,
-        _one_of(*OUTAGES),
+        _one_of(*OUTAGES, FaultDistribution("stall_store", MEDIUM, weight=2)),
     ),
     "slow": Profile(
         "slow disks, starts, checkpoints, promotions and networks; full disks",

@@ -17,6 +17,7 @@ from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.bridges.dcs.backend import BackendBehavior
 from regnal.bridges.dcs.etcd.backend import ETCD3
 from regnal.messages.base import Instant, MemberName, Seconds
+from regnal.replay.simulation.failsafe_check import describe_cost_of_dcs_outage
 from regnal.replay.simulation.faults import Schedule, last_end
 from regnal.replay.simulation.invariants import InvariantViolation
 from regnal.replay.simulation.limits import LimitReached
@@ -143,6 +144,7 @@ def run_schedule(cluster: SimulatedCluster, schedule: Schedule) -> RunResult:
             reason = _run_until_recovered(cluster, leaderless)
             if reason and _fail_over_manually(cluster):
                 reason = _run_until_recovered(cluster, leaderless)
+        reason = reason or describe_cost_of_dcs_outage(cluster, schedule, SETUP_TIME)
         if reason:
             failure = "liveness"
     except LimitReached:

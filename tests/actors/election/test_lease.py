@@ -534,6 +534,14 @@ def test_failsafe_request_names_leader_and_goes_to_all_members() -> None:
     assert document["slots"] == {"pg1": 1000}
 
 
+@pytest.mark.parametrize(("left", "is_asked"), [(9.5, False), (8.5, True)])
+def test_members_are_asked_while_a_renewal_is_still_unanswered(left, is_asked) -> None:
+    """P-FSAFE-01: a stalled DCS keeps its connections open, so nothing has failed yet."""
+    lease = replace(FAILSAFE.lease, until=NOW + left, asking="renew")
+    step = decide(replace(FAILSAFE, store_lost_at=None, lease=lease))
+    assert any(isinstance(one, AskFailsafe) for one in step.emitted) == is_asked
+
+
 def test_failsafe_request_includes_slot_positions() -> None:
     """P-FSAFE-06: the leader's position is under its slot name; lost slots are omitted."""
     given = with_settings(FAILSAFE, failsafe_mode=True)
@@ -567,6 +575,26 @@ def test_one_missing_vote_prevents_lease_extension() -> None:
     assert step.state.lease.until == FAILSAFE.lease.until
     ending = decide(step.state, at=NOW + 3.5)
     assert ending.rule == "step_down_before_the_lease_ends"
+
+
+def test_an_extension_is_repeated_early_and_once_more_if_that_fails() -> None:
+    """P-FSAFE-01: a member that restarts during the outage need not end it."""
+    state = replace(
+        FAILSAFE,
+        failsafe=replace(FAILSAFE.failsafe, active=True),
+        lease=replace(FAILSAFE.lease, until=NOW + 17),
+    )
+    votes = (ACCEPTED[0], FailsafeVote(name="pg3", accepted=False))
+    asked = []
+    for second in range(12):
+        step = decide(state, at=NOW + second)
+        state = step.state
+        if any(isinstance(one, AskFailsafe) for one in step.emitted):
+            asked.append(second)
+            answer = FailsafeAnswered(votes=votes, asked_at=NOW + second)
+            state = decide(state, answer, at=NOW + second).state
+    assert asked == [0, 8]
+    assert decide(state, at=NOW + 12).rule == "step_down_before_the_lease_ends"
 
 
 def test_a_renewal_ends_failsafe_mode() -> None:
