@@ -157,7 +157,7 @@ def test_a_standby_that_cannot_read_its_databases_refuses_every_client(pair):
     _, standby = pair
     with unreadable_data_directory(standby, "base"):
         standby.emitter.wait_for(
-            LoginChecked, lambda one: one.affects_every_client, "the refusal"
+            LoginChecked, lambda one: one.message.affects_every_client, "the refusal"
         )
 
 

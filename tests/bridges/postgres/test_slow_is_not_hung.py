@@ -67,6 +67,7 @@ def test_a_lock_that_blocks_only_the_probe_is_not_a_hang(
         # Without this cache, a login reads the catalog before it applies its lock_timeout.
         for cache in primary.options.data_dir.glob("base/*/pg_internal.init"):
             cache.unlink()
+            cache.mkdir()  # A login that is under way would write the file again.
         cursor.execute(
             "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
             " WHERE application_name IN ('Patroni', 'Regnal client')"
