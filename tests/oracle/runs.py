@@ -21,21 +21,22 @@ MODES = (
 )
 
 
-SERVICE_FAULTS = (
+LATER_FAULTS = (
     "unreadable_data",
     "cut_replication",
     "refuse_clients",
     "full_connections",
+    "stall_store",
 )
-FIRST_SERVICE_SEED = 1000
-"""Lower seeds draw none of `SERVICE_FAULTS`, because another choice would change their runs."""
+FIRST_LATER_SEED = 1000
+"""Lower seeds draw none of `LATER_FAULTS`, because another choice would change their runs."""
 
 
 def draw_run(seed, most=3):
     """Draw a run with at most that many faults. Nine in ten have one or two."""
     random = Random(seed)
     count = min(most, random.choices((1, 2, 3), (4, 5, 1))[0])
-    known = [k for k in KINDS if seed >= FIRST_SERVICE_SEED or k not in SERVICE_FAULTS]
+    known = [k for k in KINDS if seed >= FIRST_LATER_SEED or k not in LATER_FAULTS]
     kinds = [random.choice(known)]
     for _ in range(count - 1):
         kinds.append(random.choice(COMMON if random.random() < 0.8 else known))
