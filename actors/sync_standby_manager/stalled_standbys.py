@@ -102,10 +102,18 @@ def find_stalls(
 def with_recorded_stall(
     stalls: tuple[StalledStandby, ...], recorded: StalledStandby
 ) -> tuple[StalledStandby, ...]:
-    """Return `stalls` with one that the record reports, unless polls have found it earlier."""
-    if any(one.name == recorded.name and one.lasted > 0 for one in stalls):
+    """Return `stalls` with one that the record reports. If polls have found it too, it counts
+    from the earlier start.
+    """
+    known = next((one for one in stalls if one.name == recorded.name), None)
+    if known is None or not known.lasted:
+        merged = recorded
+    elif known.flushed == recorded.flushed:
+        lasted = max(known.lasted, known.seen_at - recorded.seen_at)
+        merged = replace(known, lasted=lasted)
+    else:
         return stalls
-    return (*(one for one in stalls if one.name != recorded.name), recorded)
+    return (*(one for one in stalls if one is not known), merged)
 
 
 def give_up_blockers(

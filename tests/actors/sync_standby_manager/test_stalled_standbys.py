@@ -148,6 +148,14 @@ def test_standby_for_which_commits_wait_is_removed_early(settings, at) -> None:
     assert sets(harness.receive(written())) == ""
 
 
+def test_stall_that_polls_have_found_counts_from_its_recorded_start() -> None:
+    harness = leading("pg2", sync=key("pg2"), value="pg2", settings=TAKEOVER)
+    harness = observed_at(harness, behind("pg2"), 100.0, 100.25)
+    harness = harness.receive(SILENT, WAITING, SNAPSHOT)
+    assert changes(observed_at(harness, behind("pg2"), 101.2)) == ()
+    assert writes(observed_at(harness, behind("pg2"), 101.25)) == ()
+
+
 def test_leader_that_hears_nothing_from_the_dcs_keeps_its_successor() -> None:
     assert changes(observed_at(commits_waiting(), behind("pg2"), 104.0)) == ()
 

@@ -62,6 +62,9 @@ def test_one_silent_standby_of_a_quorum_stops_no_commit():
     changes = play(*(sample(100 + n, a=100 + n, b=100) for n in range(4)))
     assert history(changes) == [("serving", None, 0)]
     assert history(changes, ConfirmationChanged)[2:] == [("silent", 0, 1)]
+    for one in changes:
+        if isinstance(one, ConfirmationChanged):
+            assert (one.flushed is not None) == (one.state == "silent")
 
 
 def test_a_slow_standby_confirms_but_can_stall_a_commit():
