@@ -2,7 +2,7 @@
 
 import os
 import signal
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
@@ -65,9 +65,12 @@ def test_a_lock_that_blocks_only_the_probe_is_not_a_hang(
     with closing(connect(primary.options)) as session, session.cursor() as cursor:
         cursor.execute("BEGIN; LOCK pg_class")
         # Without this cache, a login reads the catalog before it applies its lock_timeout.
-        for cache in primary.options.data_dir.glob("base/*/pg_internal.init"):
-            cache.unlink()
-            cache.mkdir()  # A login that is under way would write the file again.
+        # One that is under way can write the file again, but cannot replace a directory.
+        for cache in list(primary.options.data_dir.glob("base/*/pg_internal.init")):
+            while not cache.is_dir():
+                cache.unlink()
+                with suppress(FileExistsError):
+                    cache.mkdir()
         cursor.execute(
             "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
             " WHERE application_name IN ('Patroni', 'Regnal client')"
