@@ -41,8 +41,21 @@ def may_restart_primary(state: Informed, now: Instant) -> bool:
         return False
     if state.standing != "foreign" and not _holds_term_as_primary(state, now):
         return False
+    if _would_lack_space_again(state):
+        return False
     has_to_fail_over = _has_start_timed_out(state, now) or state.request_is_due
     return not (state.has_candidates and has_to_fail_over)
+
+
+def _would_lack_space_again(state: Informed) -> bool:
+    """Return True if a failover is better than repeating a recovery that ended on a full disk.
+
+    A restart could still free some temporary files. It is therefore skipped only in synchronous
+    mode, where a failover loses no confirmed commit.
+    """
+    if not (state.was_recovering and state.postgres.lacks_promotion_space):
+        return False
+    return state.is_synchronous and any(not one.disk_full for one in state.candidates)
 
 
 def _holds_term_as_primary(state: Informed, now: Instant) -> bool:

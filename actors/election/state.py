@@ -110,6 +110,9 @@ class Election(Facts):
     starting_since: Instant | None = None
     """Time at which the primary's restart began, or None if PostgreSQL has run since."""
 
+    was_recovering: bool = False
+    """True if the primary was last seen in its own recovery from a backend's crash."""
+
     stepping_down: bool = False
     """True if PostgreSQL was asked to stop immediately and has not stopped yet."""
 

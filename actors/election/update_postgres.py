@@ -90,6 +90,9 @@ def update_from_postgres(
             return replace(
                 state,
                 observed_at=now,
+                was_recovering=state.was_recovering
+                if status.process in ("absent", "unresponsive")
+                else status.process == "starting" and state.phase == "primary",
                 following=following,
                 race=replace(
                     state.race,

@@ -44,6 +44,21 @@ def test_a_primary_whose_disk_fails_is_replaced_and_rejoins(kind, within, member
     assert world.has_all_acknowledged(primary_of(world))
 
 
+@pytest.mark.parametrize(
+    ("settings", "recoveries"), [(SAMPLE, 1), ({}, 2)], ids=["sync", "async"]
+)
+def test_a_recovery_that_lacked_space_is_repeated_only_to_save_commits(
+    settings, recoveries
+):
+    world = running(**settings)
+    old, recovery = primary_of(world), 8.0
+    inject(world, "long_recovery", old, amount=recovery)
+    inject(world, "full_disk", old)
+    world.kill_backend(old)
+    took = wait_for_another_primary(world, old, within=30)
+    assert took // recovery == recoveries
+
+
 def assert_keeps_running(world, leader):
     pid = world.postgres[leader].pid
     world.run(60)
