@@ -13,6 +13,7 @@ from tests.faults.context import FaultContext, InjectedFault
 from tests.faults.lab import hold_for
 from tests.faults.service_checkers import CONNECTION_LIMIT
 from tests.servers.connection_filler import ROLE, filling_connections
+from tests.servers.members import postmaster_pid
 from tests.servers.variations import create_cpu_group
 
 STARVED_QUOTA, STARVED_PERIOD = 20_000, 500_000
@@ -26,11 +27,8 @@ JOURNAL_FILL_TIME = 12.0
 
 
 def give_away_data_directory(context: FaultContext) -> None:
-    leader = context.leader()
-    ((path,),) = context.lab.scenario.sql(leader, "SHOW data_directory")
     # With host variations, the directory is mounted only in the member's namespace.
-    root = Path("/proc", str(context.lab.cluster.daemon_pid(leader)), "root")
-    directory = os.open(root / path.lstrip("/"), os.O_RDONLY)
+    directory = os.open(f"/proc/{postmaster_pid(context.leader())}/cwd", os.O_RDONLY)
     before = os.fstat(directory)
     context.cleanups.append(lambda: os.close(directory))
     context.cleanups.append(lambda: os.fchown(directory, before.st_uid, before.st_gid))
