@@ -15,7 +15,7 @@ from tests.soak.campaign import CONFIGURATIONS
 
 pytestmark = pytest.mark.heavy
 
-_, ASYNCHRONOUS, FAILSAFE, _, SAMPLE, STRICT = CONFIGURATIONS
+_, ASYNCHRONOUS, FAILSAFE, _, _, SAMPLE, STRICT = CONFIGURATIONS
 
 
 def trial(configuration, *faults, members=3, moment=27.0):

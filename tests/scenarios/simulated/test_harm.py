@@ -16,6 +16,7 @@ from tests.pages import ROOT
 pytestmark = pytest.mark.heavy
 
 SAMPLE = ROOT / "tests/soak/configurations/sample.yml"
+QUORUM = ROOT / "tests/soak/configurations/quorum.yml"
 ASYNCHRONOUS = ROOT / "tests/soak/configurations/asynchronous.yml"
 FAILSAFE = ROOT / "tests/soak/configurations/failsafe.yml"
 
@@ -41,7 +42,7 @@ HARM = {
         ),
     ),
     "drill in quorum mode": (
-        SAMPLE,
+        QUORUM,
         mutants.TRUST_ANY_LATER_RECORD,
         "31 drill_on_dcs_copy @last 45",
     ),
