@@ -24,7 +24,7 @@ const headline = (overview, probeOf) => `${LEVELS[overview.verdict.level]}: ${de
 function describeMembers(overview, probeOf) {
   const leader = leaderOf(overview);
   const lacksDcs = overview.verdict.findings.some((one) => one.code === "DCS_UNREACHABLE");
-  if (overview.writes === "accepted" && (lacksDcs || !leader)) return "writes continue, but there is no failover without the DCS";
+  if (overview.writes === "accepted" && (lacksDcs || !leader)) return "the primary still accepts writes, but there is no failover without the DCS";
   if (!overview.cluster_is_known) return "the leader is unknown";
   if (!leader) return "no leader";
   if (overview.verdict.level === "down") return `${leader.name} accepts no writes`;

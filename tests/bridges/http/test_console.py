@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from regnal.bridges.http.options import BasicCredentials
+from regnal.console.source import SURVEY_LIFETIME
 from regnal.messages.settings import StandbyCluster
 from regnal.messages.status import PublishIncidents
 from tests.actors.builders import settings
@@ -256,7 +257,14 @@ def test_actions_that_need_the_dcs_are_disabled_with_the_reason(
         assert browser.count("#cluster-buttons button:disabled") == 2
         assert "the DCS is unreachable" in browser.text("#cluster-buttons-reason")
         assert browser.count("#own-buttons button:enabled") == 1
-        assert browser.text("h1") == "At risk: pg1 was the last known leader"
+        assert browser.text("h1") == (
+            "At risk: the primary still accepts writes, but there is no failover without the DCS"
+        )
+        cluster.unresponsive = {"pg1"}
+        cluster.now += SURVEY_LIFETIME
+        browser.run("probe()")
+        unknown = "At risk: pg1 was the last known leader"
+        browser.wait("the doubt", lambda: browser.text("h1") == unknown)
         assert browser.text("#outcome") == "Unknown"
 
 
