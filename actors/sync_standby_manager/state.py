@@ -276,9 +276,14 @@ class SyncManager(Facts):
 
     @property
     def is_watching(self) -> bool:
-        """True while commits wait or a synchronous standby stalls, which needs frequent polls."""
+        """True if frequent polls are needed: commits wait, a synchronous standby stalls, or the
+        report of a lasting lag may have to change.
+        """
         if not (self.is_synchronous and self.is_primary):
             return False
+        takeover = self.takeover
+        if takeover.may_be_taken and takeover.lag.contradicted_since is not None:
+            return True
         return self.commit_wait is not None or any(
             (one.is_recorded or one.lasted > 0) and one.name in self.synchronous
             for one in self.silences
