@@ -118,7 +118,7 @@ def quorum_candidates(manager: SyncManager) -> tuple[Standby, ...]:
         for standby in usable_standbys(manager)
         if standby.key in counted or (since is not None and standby.flushed >= since)
     )
-    if manager.unsteady_until:
+    if manager.unsteady_until is not None:
         return found
     responsive = tuple(standby for standby in found if not standby.is_silent)
     eligible = [

@@ -158,9 +158,9 @@ class SyncManager(Facts):
     commit_wait: CommitWait | None = None
     """None unless the record says that commits wait for named standbys."""
 
-    unsteady_until: Instant = 0.0
+    unsteady_until: Instant | None = None
     """Deadline after such a wait until which a stalled voter keeps its vote. The first
-    observation at or after it resets it to 0.
+    observation at or after it resets it to None.
     """
 
     takeover: TakeoverPermission = field(default_factory=TakeoverPermission)

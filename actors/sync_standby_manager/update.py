@@ -379,9 +379,7 @@ def _update_from_postgres(
                 is_observed=True,
                 followers_until=_clear_if_reached(manager.followers_until, now),
                 remote_until=_clear_if_reached(manager.remote_until, now),
-                unsteady_until=now + UNSTEADY_DURATION
-                if manager.commit_wait
-                else _clear_if_reached(manager.unsteady_until, now),
+                unsteady_until=_find_unsteady_until(manager, now),
             )
             updated = _apply_status(updated, status)
             updated = update_impostors(updated, now)
@@ -414,6 +412,13 @@ def _update_from_postgres(
 
 def _clear_if_reached(deadline: Instant, now: Instant) -> Instant:
     return 0.0 if now >= deadline else deadline
+
+
+def _find_unsteady_until(manager: SyncManager, now: Instant) -> Instant | None:
+    if manager.commit_wait is not None:
+        return now + UNSTEADY_DURATION
+    until = manager.unsteady_until
+    return until if until is not None and now < until else None
 
 
 def _apply_promotion(manager: SyncManager, lsn: LSN, now: Instant) -> SyncManager:
