@@ -11,7 +11,7 @@ from pathlib import Path
 
 KINDS = ("busy", "waiting", "new")
 
-TABLE = "CREATE TABLE beat (server text DEFAULT current_setting('lab.member'))"
+TABLE = "CREATE TABLE beat (server text DEFAULT current_setting('lab.member', true))"
 
 
 @dataclass(frozen=True)

@@ -14,7 +14,7 @@ import yaml
 from psycopg2.extensions import connection, parse_dsn
 
 from regnal.demo.binaries import User, postgres_directory, unprivileged_user
-from regnal.demo.cluster import SCOPE
+from regnal.demo.cluster import SCOPE, DemoMember
 from tests.applications.clients import TABLE, Clients
 from tests.faults.certificates import Certificates
 from tests.faults.lab import Lab
@@ -105,10 +105,13 @@ class ApplicationHost:
         subprocess.run(["sh", "-ec", script], check=True)
         return self._start("haproxy", *OBSERVABLE_HAPROXY, "-W", "-db", "-f", file)
 
-    def has_failed_check(self) -> bool:
-        """Return True if HAProxy's tolerant check of the primary has failed, but not yet too often."""
+    def failed_checks(self, member: DemoMember) -> int:
+        """Return how often in a row HAProxy's tolerant check has failed, or 0 if too often."""
+        name = f"member{self.lab.scenario.members.index(member) + 1}"
         rows = read_servers(self._host.address, "recent")
-        return any(row["status"].startswith("UP ") for row in rows)
+        (status,) = (row["status"] for row in rows if row["svname"] == name)
+        found = re.fullmatch(r"UP (\d+)/(\d+)", status)
+        return int(found[2]) - int(found[1]) if found else 0
 
     def start_pgbouncer(self) -> None:
         heading, user = "Connection pooling with PgBouncer", unprivileged_user()

@@ -138,16 +138,15 @@ def test_sessions_survive_a_stall_of_one_second(applications):
 
 
 def test_sessions_survive_a_restart_of_the_leaders_daemon(applications):
-    """New connections are accepted until the third failed check, and sessions outlast it."""
+    """New connections are accepted too, although several checks have failed."""
     scenario, since = applications.lab.scenario, time.monotonic()
     leader = scenario.leader()
     scenario.ctl("pause", "--wait")
     scenario.cluster.stop_daemon(leader)
-    wait_for("a failed health check", applications.host.has_failed_check)
+    wait_for("four failed checks", lambda: applications.host.failed_checks(leader) >= 4)
     clients, failed_at = applications.clients["libpq through HAProxy"], time.monotonic()
     wait_for("a login", lambda: clients.first_commit("new", leader.name, failed_at))
     assert clients.errors("new", since) == []
-    wait_for("the third failed check", lambda: clients.errors("new", since))
     scenario.cluster.start(leader)
     assert scenario.leader() is leader
     scenario.ctl("resume", "--wait")

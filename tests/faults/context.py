@@ -92,5 +92,8 @@ class InjectedFault:
     cuts_clients: bool = False
     """Whether the clients lose their connection to a primary that keeps running."""
 
+    delays_clients: bool = False
+    """Whether the clients' own packets are lost, which no member can see."""
+
     reported_as: str | None = None
     """The kind of an incident that must last as long as the fault."""

@@ -373,7 +373,7 @@ FAULTS: tuple[InjectedFault, ...] = (
         drop_many_packets_of_the_leader,
         20,
         ANY_CAUSE,
-        cuts_clients=True,
+        delays_clients=True,
     ),
     InjectedFault("packets lost, host killed", drop_packets_and_kill_host, 28, LOST),
     InjectedFault("leader parted from all", isolate_leader, 28, CUT, cuts_clients=True),

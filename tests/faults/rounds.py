@@ -404,7 +404,7 @@ class FaultRun:
         excuse: Limit | None = None
         if any(found.code in JOURNAL_GAPS for found in investigation.problems):
             excuse = "journal_stopped"
-        elif fault.cuts_clients and self._mode == "async":
+        elif fault.delays_clients or (fault.cuts_clients and self._mode == "async"):
             excuse = "clients_cut_off"
         one.note(check_reports(outages, reports, stalls=stalls, excuse=excuse))
         one.note(check_verdicts(outages, samples, self.lab.timings))

@@ -111,9 +111,7 @@ class SiteRun(FaultRun):
         if not self._is_healthy():
             return False
         leader = self._context.leader()
-        value = self.lab.etcd.ctl(
-            "get", f"/service/{SCOPE}/sync", "--print-value-only"
-        )
+        value = self.lab.etcd.ctl("get", f"/service/{SCOPE}/sync", "--print-value-only")
         sync = json.loads(value)
         remote = {
             member.name
