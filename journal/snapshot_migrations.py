@@ -109,6 +109,9 @@ _REMOVED_FIELDS = frozenset({"watchdog_failed"})
 _CRASH_FAILOVER_FIELDS = ("recovery_skipped_at", "has_skipped_recovery")
 """Fields of 0.4.0 for the failover after a crash. The election's `failure` was one too."""
 
+_WATCH_FIELDS = ("is_watching", "watch_due")
+"""Fields of 0.4.0 with which `sync_standby_manager` timed its polls of stalled standbys."""
+
 _SYNCHRONOUS_SETTINGS = {
     **dict.fromkeys(("name", "scope", "conn_url", "api_url", "version"), ""),
     "synchronous_mode": "on",
@@ -128,6 +131,8 @@ def migrate_state(actor: PartName, state: Mapping[str, Any]) -> Mapping[str, Any
 def _regroup(actor: PartName, state: Mapping[str, Any]) -> Mapping[str, Any]:
     """Move the fields that now belong to another substate, and drop the removed ones."""
     found = {k: v for k, v in state.items() if k not in _CRASH_FAILOVER_FIELDS}
+    if actor == "sync_standby_manager":
+        found = {k: v for k, v in found.items() if k not in _WATCH_FIELDS}
     if "memory" in found and actor in ("election", "rest", "cluster_keeper"):
         found["dcs_memory"] = found.pop("memory")
     if moved := {name: found.pop(name) for name in _PROVISIONAL if name in found}:

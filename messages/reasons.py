@@ -310,7 +310,7 @@ SENTENCES = {
         "cluster, run pg_ctl promote on the standby with the most WAL, and resume"
     ),
     "NO_CLIENT_CAN_LOG_IN": (
-        "PostgreSQL refuses every new session: {error}; restore the missing file, or "
+        "PostgreSQL refuses every new session: {error}; restore the file or its permissions, or "
         "restart PostgreSQL if it is a shared memory segment (see RemoveIPC in logind.conf)"
     ),
     "UNREQUESTED_SHUTDOWN": (
