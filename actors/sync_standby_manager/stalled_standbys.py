@@ -17,7 +17,7 @@ Missed heartbeats are independent evidence that a standby is lost, and shorten t
 from collections.abc import Iterator
 
 from regnal.messages.application_name import sender_key
-from regnal.messages.base import LSN, Instant, Seconds
+from regnal.messages.base import LSN, Bytes, Instant, Seconds
 from regnal.messages.frozen import frozen, replace
 from regnal.messages.postgres import PostgresStatus, WalSender
 
@@ -27,6 +27,11 @@ REPLACED_AFTER: Seconds = 1.0
 REMOVED_AFTER: Seconds = 3.0
 """Time without a confirmation after which a standby is removed without a replacement, if
 commits wait and `takeover_after` is not set.
+"""
+
+SLOWEST_WRITE_RATE = 2 << 20
+"""Bytes per second that a slow standby is assumed to write. A WAL receiver that always has more to
+write reports nothing until a segment is full, so it gets the time for what it was sent.
 """
 
 UNHEARD_REPLACED_AFTER: Seconds = 0.2
@@ -61,6 +66,9 @@ class StalledStandby:
     lasted: Seconds
     """Observed time without progress. Long gaps between polls are not counted in full."""
 
+    in_flight: Bytes = 0
+    """The WAL that the standby was sent, and has not confirmed."""
+
     is_recorded: bool = False
     """True if the record reported the stall. Its time counts once a poll has confirmed it."""
 
@@ -69,6 +77,10 @@ class StalledStandby:
 
     is_lost: bool = False
     """True if the stall has lasted long enough for a removal before `retry_timeout`."""
+
+    def is_overdue(self, limit: Seconds) -> bool:
+        """Return True if the stall has lasted for `limit`, and slowness does not explain it."""
+        return self.lasted >= max(limit, self.in_flight / SLOWEST_WRITE_RATE)
 
     def with_missed_heartbeats(self, *, may_remove: bool) -> StalledStandby:
         """Return the stall as judged while heartbeats are being missed. The judgment
@@ -119,15 +131,18 @@ def with_recorded_stall(
 def give_up_blockers(
     stalls: tuple[StalledStandby, ...], synchronous: frozenset[str], limit: Seconds
 ) -> tuple[StalledStandby, ...]:
-    """Mark the stalls that have lasted for `limit` as lost, once those of all `synchronous`
-    standbys have. Until then, the one that stalled last may still release the commits.
+    """Mark the overdue stalls as lost, once those of all `synchronous`
+    standbys are overdue. Until then, the one that stalled last may still release the commits.
 
     This includes other standbys, which would otherwise be chosen next and block commits again.
     """
-    if any(one.name in synchronous and 0 < one.lasted < limit for one in stalls):
+    if any(
+        one.name in synchronous and one.lasted and not one.is_overdue(limit)
+        for one in stalls
+    ):
         return stalls
     return tuple(
-        replace(one, is_lost=True) if one.lasted >= limit else one for one in stalls
+        replace(one, is_lost=True) if one.is_overdue(limit) else one for one in stalls
     )
 
 
@@ -170,8 +185,11 @@ def _iterate_stalls(
             flushed = sender.flush_lsn
         if flushed is None or written is None or flushed >= written:
             continue
+        in_flight = (sender.sent_lsn or flushed) - flushed
         if last is None or last.flushed != flushed:
-            yield StalledStandby(name, flushed, now, 0.0)
+            yield StalledStandby(name, flushed, now, 0.0, in_flight)
         else:
             step = min(max(0.0, now - last.seen_at), longest_step)
-            yield replace(last, seen_at=now, lasted=last.lasted + step)
+            yield replace(
+                last, seen_at=now, lasted=last.lasted + step, in_flight=in_flight
+            )

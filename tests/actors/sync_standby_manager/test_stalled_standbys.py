@@ -169,6 +169,18 @@ def test_standby_that_advances_is_kept_although_commits_wait() -> None:
             assert changes(harness) == ()
 
 
+def test_standby_gets_the_time_to_write_what_it_was_sent() -> None:
+    sent = 1000 + (8 << 20)
+    busy = primary(
+        senders=(sender("pg2", 1000).model_copy(update={"sent_lsn": sent}),),
+        synchronous_standby_names="pg2",
+        write_lsn=sent,
+    )
+    harness = observed_at(commits_waiting().receive(SNAPSHOT), busy, 102.9)
+    assert changes(harness) == ()
+    assert writes(observed_at(harness, busy, 103.0)) == ()
+
+
 def test_silent_standby_is_kept_once_commits_no_longer_wait() -> None:
     harness = commits_waiting().receive(SNAPSHOT, SERVING)
     assert changes(observed_at(harness, behind("pg2"), 104.0)) == ()
