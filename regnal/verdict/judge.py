@@ -19,10 +19,12 @@ def judge_cluster(
     problems = member_problems(view, observed.now)
     loss = failover.leader_loss(view, settings, observed)
     takeover = failover.takeover_status(view, settings, loss)
+    # In failsafe mode, every member has responded, even one whose key has expired.
+    is_failsafe = writes.continues_without_key(view, settings)
     findings = [
         *writes.write_findings(view, settings),
         *members.member_findings(view, settings, problems),
-        *members.absence_findings(view, settings, absent),
+        *members.absence_findings(view, settings, () if is_failsafe else absent),
         *dcs_layout.server_findings(view),
         *failover.failover_findings(view, settings, observed, loss, takeover),
         *_site_findings(view, settings),

@@ -58,10 +58,15 @@ def _failsafe_writes(view: ClusterView) -> Writes:
     return "refused" if has_witness else "unknown"
 
 
+def continues_without_key(view: ClusterView, settings: Settings) -> bool:
+    """Return True if a primary is known to accept writes, although there is no leader key."""
+    return view.leader is None and write_availability(view, settings) == "accepted"
+
+
 def write_findings(view: ClusterView, settings: Settings) -> Iterator[Finding]:
     """Yield the reasons why writes are impossible, in doubt, or less safe than configured."""
     writes, leader = write_availability(view, settings), view.leader_member
-    if view.leader is None and writes == "accepted":
+    if continues_without_key(view, settings):
         yield Finding(
             "PRIMARY_WITHOUT_DCS",
             "critical",

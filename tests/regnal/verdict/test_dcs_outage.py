@@ -6,6 +6,7 @@ import pytest
 
 from regnal.bridges.dcs.interface import DCSUnavailable
 from regnal.console.source import REPORT_LIFETIME
+from regnal.messages.cluster import KnownMember, LeaderStatus
 from regnal.verdict.writes import write_availability
 from tests.actors.builders import settings
 from tests.regnal.cli.ctl.runs import CONFIGURATION, Ctl
@@ -126,6 +127,15 @@ def test_without_a_leader_key_the_standbys_show_whether_a_primary_continues(
     assert verdict.level == ("down" if writes == "refused" else "at_risk")
     code = "PRIMARY_WITHOUT_DCS" if writes == "accepted" else "NO_LEADER"
     assert verdict.findings[0].code == code
+
+
+def test_a_primary_whose_keys_have_expired_is_not_offered_for_retirement():
+    witness = standby("pg2", trouble="it waits", trouble_code="PRIMARY_STILL_RUNS")
+    status = LeaderStatus(optime=0, roster=(KnownMember(name="pg1"),))
+    view = cluster_view(witness, leader=None).model_copy(update={"status": status})
+    verdict = judged(FixedCluster(view, settings(**FAILSAFE)))
+    assert [one.name for one in verdict.absent] == ["pg1"]
+    assert "MEMBER_ABSENT" not in {one.code for one in verdict.findings}
 
 
 @pytest.mark.parametrize(
