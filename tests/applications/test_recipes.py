@@ -138,9 +138,12 @@ def test_sessions_survive_a_stall_of_one_second(applications):
 
 
 def test_sessions_survive_a_restart_of_the_leaders_daemon(applications):
-    """New connections are accepted too, although several checks have failed."""
-    scenario, since = applications.lab.scenario, time.monotonic()
-    leader = scenario.leader()
+    """New connections reach it too, and not its predecessor, although several checks have failed."""
+    scenario = applications.lab.scenario
+    leader, switched_at = scenario.replicas()[0], time.monotonic()
+    scenario.ctl("switchover", "--candidate", leader.name, "--force")
+    applications.wait_for_commits(leader, switched_at)
+    since = time.monotonic()
     scenario.ctl("pause", "--wait")
     scenario.cluster.stop_daemon(leader)
     wait_for("four failed checks", lambda: applications.host.failed_checks(leader) >= 4)
