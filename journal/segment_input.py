@@ -107,7 +107,8 @@ def first_record(segment: Segment) -> dict[str, Any]:
 def _open_compressed(path: Path) -> BinaryIO:
     with open_regular_file(path):
         pass  # Only check that it exists and is a regular file.
-    return cast(BinaryIO, io.BufferedReader(_TolerantGzipReader(path), _BUFFER))
+    reader = _TolerantGzipReader(gzip.GzipFile(path, "rb"))
+    return cast(BinaryIO, io.BufferedReader(reader, _BUFFER))
 
 
 class _TolerantGzipReader(io.RawIOBase):
@@ -117,8 +118,8 @@ class _TolerantGzipReader(io.RawIOBase):
     slower at reading lines.
     """
 
-    def __init__(self, path: Path) -> None:
-        self._file = gzip.GzipFile(path, "rb")
+    def __init__(self, file: gzip.GzipFile) -> None:
+        self._file = file
 
     def readable(self) -> bool:
         return True
