@@ -49,6 +49,16 @@ RESTORE = Sublist(
     ),
 )
 
+LOCKED_OUT = Sublist(
+    "locked-out",
+    "the primary cannot read its data directory",
+    lambda state: state.service.replace_at is not None,
+    (
+        data_directory.probe_before_replacing_the_primary,
+        data_directory.replace_a_primary_that_cannot_read_its_data,
+    ),
+)
+
 UPGRADE = Sublist(
     "upgrade",
     "the cluster has the record of an upgrade, or one is running",
@@ -113,8 +123,7 @@ COMMON = Table(
         # promote or start PostgreSQL.
         pause.wait_until_the_pause_is_applied,
         data_directory.end_a_server_that_lost_its_data,
-        data_directory.probe_before_replacing_the_primary,
-        data_directory.replace_a_primary_that_cannot_read_its_data,
+        LOCKED_OUT,
         data_directory.stop_a_primary_of_another_cluster,
         data_directory.refuse_data_of_another_cluster,
         data_directory.refuse_to_guess_whether_data_take_writes,

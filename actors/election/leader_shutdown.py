@@ -29,6 +29,11 @@ SUCCESSOR_TIMEOUT: Seconds = 1.0
 It can be short, because a successor that is only slow still wins the election that follows.
 """
 
+FAILSAFE_SUCCESSOR_TIMEOUT: Seconds = 4.0
+"""The same time in failsafe mode. A successor whose daemon has just started wins no election
+without this member's response, as happens when hosts are rebooted in turn.
+"""
+
 SUCCESSOR_REQUESTS = 4
 """Number of DCS requests, including the handover, for which the successor gets time."""
 
@@ -39,7 +44,9 @@ def successor_deadline(state: Election) -> Instant | None:
     if not state.shutdown.asked or state.shutdown.said or lease.handed_at is None:
         return None
     needed = SUCCESSOR_REQUESTS * lease.hand_over_took
-    return lease.handed_at + max(SUCCESSOR_TIMEOUT, needed)
+    is_failsafe = state.settings is not None and state.settings.failsafe_mode
+    shortest = FAILSAFE_SUCCESSOR_TIMEOUT if is_failsafe else SUCCESSOR_TIMEOUT
+    return lease.handed_at + max(shortest, needed)
 
 
 @logged_as("trying to remove the leader lock, which the successor has not taken")

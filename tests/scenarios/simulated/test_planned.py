@@ -14,6 +14,7 @@ from tests.scenarios.simulated.builders import (
     rules_of,
     run_until,
     running,
+    step_until,
     wait_for_another_primary,
 )
 
@@ -257,6 +258,23 @@ def test_a_successor_without_a_daemon_is_passed_over_at_shutdown() -> None:
     run_until(world, lambda: world.primaries == {remaining}, 10, "a failover")
     assert "withdraw_the_hand_over_before_exiting" in rules_of(world, leader)
     world.check_nothing_is_lost(remaining)
+
+
+def test_a_slow_successor_that_has_just_started_leads_in_failsafe_mode() -> None:
+    """It could not win an election without the former leader, whose host is then rebooting."""
+    world = running("a", "b", synchronous_mode="quorum", failsafe_mode=True)
+    leader = primary_of(world)
+    (successor,) = others(world, leader)
+    world.kill_daemon(successor)
+    world.start(successor)
+    world.run(5)
+    world.shut_down(leader)
+    step_until(world, lambda: "hand_the_lease_over" in rules_of(world, leader))
+    world.freeze(successor)
+    world.run(2.5)
+    world.thaw(successor)
+    run_until(world, lambda: world.primaries == {successor}, 3, "a failover")
+    world.check_nothing_is_lost(successor)
 
 
 def test_leader_shuts_down_during_dcs_outage() -> None:
