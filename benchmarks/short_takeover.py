@@ -8,13 +8,12 @@ fault is injected during it.
 """
 
 import argparse
-import contextlib
 import random
 import signal
 import statistics
 import time
 from collections import Counter
-from collections.abc import Iterator
+from contextlib import AbstractContextManager
 from functools import partial
 
 from benchmarks.cluster import DEFAULT_TIMINGS
@@ -28,6 +27,9 @@ from tests.applications.host import behind_haproxy
 from tests.faults.lab import Lab, running_lab
 from tests.servers.members import synchronous_standbys, wait_until_takeover_is_possible
 from tests.servers.variations import Variation
+
+END_WAITING_CLIENT = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
+"""Its backend outlives it, and would keep vacuum from removing the rows of the load."""
 
 REACTIONS = {
     "leader_fell_silent": "timeouts of the heartbeats",
@@ -59,7 +61,9 @@ def lose_leader(lab: Lab, clients: Clients) -> float:
 
 
 def count_reactions(lab: Lab, minutes: float) -> Counter[str]:
-    dsn = lab.cluster.connection_string_to(_settle(lab))
+    leader = _settle(lab)
+    lab.scenario.sql(leader, END_WAITING_CLIENT)
+    dsn = lab.cluster.connection_string_to(leader)
     with under_pgbench(dsn):
         window = JournalWindow(since=format_wall_time(time.time_ns() // 1000))
         time.sleep(60 * minutes)
@@ -80,23 +84,19 @@ def _settle(lab: Lab) -> DemoMember:
     return scenario.leader()
 
 
-@contextlib.contextmanager
-def _running(takeover_after: float) -> Iterator[tuple[Lab, Clients]]:
+def _running(takeover_after: float) -> AbstractContextManager[Lab]:
     def amend(member: DemoMember, document: Document) -> None:
         settings = {**RECOMMENDED_SETTINGS, "takeover_after": takeover_after}
         document["bootstrap"]["dcs"] |= settings
         document["postgresql"]["parameters"]["lab.member"] = member.name
 
-    cluster = running_lab(
+    return running_lab(
         modify=amend,
         synchronous=True,
         variations={Variation.COLOCATED_DCS},
         timings=DEFAULT_TIMINGS,
         tls=True,
     )
-    with cluster as lab, behind_haproxy(lab) as clients:
-        lab.scenario.writer.stop()
-        yield lab, clients
 
 
 def main() -> None:
@@ -108,8 +108,11 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=9, help="of a lost host")
     parser.add_argument("--minutes", type=float, default=60, help="of load")
     options = parser.parse_args()
-    with _running(options.takeover_after) as (lab, clients):
-        if outages := [lose_leader(lab, clients) for _ in range(options.rounds)]:
+    with _running(options.takeover_after) as lab:
+        lab.scenario.writer.stop()
+        with behind_haproxy(lab) as clients:
+            outages = [lose_leader(lab, clients) for _ in range(options.rounds)]
+        if outages:
             print(
                 f"a lost host: median {statistics.median(outages):.2f} s,"
                 f" from {min(outages):.2f} to {max(outages):.2f} s",
