@@ -86,13 +86,19 @@ def fail_over_during_a_pause(world, has_seen_expiry, has_history):
     return world, former, rows
 
 
+def resume_until_it_has_the_key(world, former):
+    # The latencies decide whether it requests the key before it sees the successor.
+    world.scheduler.rng.seed(0)
+    world.resume_host(former)
+    step_until(world, lambda: world.dcs.keys.holder == former)
+
+
 def assert_successor_prevails_after_a_reboot(
     world, former, rows, *, seed, slowness=None
 ):
     """Reboot the former leader as soon as it has acquired the leader key."""
     before = world.dcs.keys
-    world.resume_host(former)
-    step_until(world, lambda: world.dcs.keys.holder == former)
+    resume_until_it_has_the_key(world, former)
     world.kill_host(former)
     world.configure(paused=False)
     world.run(3)
@@ -150,8 +156,7 @@ def test_it_keeps_the_history_while_it_believes_that_it_holds_the_lease():
 def test_its_next_daemon_does_not_keep_that_lease_after_the_pause():
     world, former, rows = replace_the_leader("on")
     before = world.dcs.keys
-    world.resume_host(former)
-    step_until(world, lambda: world.dcs.keys.holder == former)
+    resume_until_it_has_the_key(world, former)
 
     world.kill_daemon(former)
     world.configure(paused=False)
@@ -182,8 +187,7 @@ def test_no_member_is_rewound_to_it_while_its_daemon_is_down(mode):
     """The daemon exits before it can release the lease."""
     world, former, rows = replace_the_leader(mode)
     successor = world.dcs.keys.history[-1].leader
-    world.resume_host(former)
-    step_until(world, lambda: world.dcs.keys.holder == former)
+    resume_until_it_has_the_key(world, former)
     world.kill_daemon(former)
     # Nothing can stop that primary when the pause ends (docs/safety.md).
     world.check_invariants = lambda: None
@@ -206,8 +210,7 @@ def test_no_member_is_rewound_to_it_while_its_daemon_is_down(mode):
 @pytest.mark.parametrize("mode", ["on", "off"])
 def test_it_releases_a_lease_whose_grant_it_never_received(mode):
     world, former, rows = replace_the_leader(mode)
-    world.resume_host(former)
-    step_until(world, lambda: world.dcs.keys.holder == former)
+    resume_until_it_has_the_key(world, former)
     world.partition(former, "store")
     world.start(*others(world, former))
     world.run(3)
@@ -257,8 +260,7 @@ def test_a_slow_wal_scan_does_not_hide_the_successor_after_a_reboot():
 def test_it_does_not_keep_the_key_if_postgres_is_started_during_the_request():
     world, former, rows = replace_the_leader("on", failsafe_mode=True)
     before = world.dcs.keys
-    world.resume_host(former)
-    step_until(world, lambda: world.dcs.keys.holder == former)
+    resume_until_it_has_the_key(world, former)
     world.kill_host(former)
     world.run(2)
     clear_recorded_steps(world)
@@ -281,8 +283,7 @@ def test_it_does_not_keep_the_key_if_postgres_is_started_during_the_request():
 def test_no_member_copies_it_while_its_daemon_is_down():
     world, former, _ = replace_the_leader("on")
     (third,) = others(world, former, world.dcs.keys.history[-1].leader)
-    world.resume_host(former)
-    step_until(world, lambda: world.dcs.keys.holder == former)
+    resume_until_it_has_the_key(world, former)
     world.kill_daemon(former)
     world.check_invariants = lambda: None
     world.start(*others(world, former))
