@@ -116,7 +116,7 @@ soak: venv  ## simulate all fault profiles with new seeds for MINUTES=30, and ch
 decisions: venv  ## replay simulated journals of BASE=HEAD with the working tree, and list what differs
 	$(BIN)/python -m tests.decisions $(BASE) $(ARGS)
 
-compare: servers  ## run the same faults against Regnal and Patroni (as root; 90 minutes; resumable)
+compare: servers  ## run the same faults against Regnal and Patroni (as root; 75 minutes; resumable)
 	$(BIN)/python -m tests.faults.comparison $(ARGS)
 
 coverage: servers  ## measure the coverage of the tests that `make test` runs
