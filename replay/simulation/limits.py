@@ -25,6 +25,7 @@ LIMITS: Mapping[str, str] = {
     "drill_without_record": "a member returned from a drill to a cluster without a term record",
     "unfenced_primary": "a primary that no guard could stop ran beside its successor",
     "lag_limit": "every standby exceeded maximum_lag_on_failover",
+    "diverged_candidates": "only members that had diverged from the lost leader were left",
     "lost_candidates": "the members that `sync` allows lost their data",
     "omitted_member": "after data loss in the DCS, `sync` omitted the member with the most WAL",
     "disputed_term": "too few members showed that the DCS had been restored",

@@ -124,6 +124,13 @@ class LeaderlessCheck:
         able = find_able_to_lead(cluster)
         if cluster.dcs.keys.holder is None and _is_blocked_by_lag(cluster):
             cluster.limits.met.add("lag_limit")
+        if (
+            cluster.dcs.keys.holder is None
+            and able
+            and not _any_has_history(cluster, able)
+        ):
+            cluster.limits.met.add("diverged_candidates")
+            able = []
         usable = (not cluster.postgres[one].is_locked_out for one in cluster.primaries)
         if any(usable) or not able:
             self._counted = self._promoting = 0.0
@@ -227,6 +234,13 @@ def _is_blocked_by_lag(cluster: LivenessState) -> bool:
     if cluster.primaries or _is_term_disputed(cluster):
         return False
     return bool(_find_able_but_for_lag(cluster)) and not find_able_to_lead(cluster)
+
+
+def _any_has_history(cluster: LivenessState, names: Collection[MemberName]) -> bool:
+    """Return False if each member's WAL goes on beyond the recorded end of its timeline."""
+    ends = {line.timeline: line.lsn for line in cluster.dcs.keys.history or ()}
+    servers = (cluster.postgres[name] for name in names)
+    return any(one.lsn <= ends.get(one.timeline, inf) for one in servers)
 
 
 def _is_term_disputed(cluster: LivenessState) -> bool:
