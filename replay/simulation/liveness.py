@@ -237,7 +237,7 @@ def _is_blocked_by_lag(cluster: LivenessState) -> bool:
 
 
 def _any_has_history(cluster: LivenessState, names: Collection[MemberName]) -> bool:
-    """Return False if each member's WAL goes on beyond the recorded end of its timeline."""
+    """Return False if each member's WAL continues beyond the recorded end of its timeline."""
     ends = {line.timeline: line.lsn for line in cluster.dcs.keys.history or ()}
     servers = (cluster.postgres[name] for name in names)
     return any(one.lsn <= ends.get(one.timeline, inf) for one in servers)
