@@ -124,11 +124,7 @@ class LeaderlessCheck:
         able = find_able_to_lead(cluster)
         if cluster.dcs.keys.holder is None and _is_blocked_by_lag(cluster):
             cluster.limits.met.add("lag_limit")
-        if (
-            cluster.dcs.keys.holder is None
-            and able
-            and not _any_has_history(cluster, able)
-        ):
+        if able and _is_blocked_by_divergence(cluster, able):
             cluster.limits.met.add("diverged_candidates")
             able = []
         usable = (not cluster.postgres[one].is_locked_out for one in cluster.primaries)
@@ -236,11 +232,16 @@ def _is_blocked_by_lag(cluster: LivenessState) -> bool:
     return bool(_find_able_but_for_lag(cluster)) and not find_able_to_lead(cluster)
 
 
-def _any_has_history(cluster: LivenessState, names: Collection[MemberName]) -> bool:
-    """Return False if each member's WAL continues beyond the recorded end of its timeline."""
+def _is_blocked_by_divergence(cluster: LivenessState, able: list[MemberName]) -> bool:
+    """Return True if, in asynchronous mode, each has WAL beyond the end of its timeline."""
+    if cluster.primaries or cluster.dcs.keys.holder is not None:
+        return False
     ends = {line.timeline: line.lsn for line in cluster.dcs.keys.history or ()}
-    servers = (cluster.postgres[name] for name in names)
-    return any(one.lsn <= ends.get(one.timeline, inf) for one in servers)
+    return all(
+        not cluster.settings_of(name).is_synchronous
+        and cluster.postgres[name].lsn > ends.get(cluster.postgres[name].timeline, inf)
+        for name in able
+    )
 
 
 def _is_term_disputed(cluster: LivenessState) -> bool:
