@@ -29,6 +29,9 @@ from regnal.messages.diverged_wal import DivergedWal
 from regnal.messages.host import DiskSpace
 from regnal.messages.reasons import Reason
 
+VERSION_CHANGE = "server_version"
+"""The name in `pending_restart_reason` of a minor release that is installed but does not run."""
+
 
 class WalSender(Value):
     """A row of pg_stat_replication; positions may be NULL there."""
@@ -292,6 +295,15 @@ class PostgresStatus(Value):
             self.disk_lsn,
         )
         return max(lsn or 0 for lsn in positions)
+
+    @property
+    def wal_retained_by_slots(self) -> dict[str, Bytes]:
+        """Return the WAL that each slot retains. It is empty unless the server responds."""
+        return {
+            slot.name: max(0, self.position - slot.restart_lsn)
+            for slot in self.slots
+            if self.is_accepting and slot.restart_lsn and slot.wal_status != "lost"
+        }
 
     @property
     def end_timeline(self) -> Timeline:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from regnal.bridges.checks.certificates import CertificateUse, check_certificates
 from regnal.bridges.checks.disks import check_disk_space, check_journal
 from regnal.bridges.checks.server import ServerChecks
+from regnal.bridges.checks.slots import check_slots
 from regnal.bridges.checks.unarchived_wal import check_unarchived_wal
 from regnal.bridges.interface import Emitter
 from regnal.bridges.postgres.pgdata.data_directory import linked_directories
@@ -68,6 +69,7 @@ class ChecksBridge(PeriodicCheck):
         self._reported = RisksChecked()
         self._lock = threading.Lock()
         self._due_at = 0.0
+        self._status: PostgresStatus | None = None
         self._running: tuple[int | None, bool | None, int] | None = None
         """The postmaster, role and timeline, or None if the server accepts no sessions."""
 
@@ -80,6 +82,7 @@ class ChecksBridge(PeriodicCheck):
 
     def note_status(self, status: PostgresStatus) -> None:
         """Request a round if the server has started or stopped, or has another leader."""
+        self._status = status
         running = (status.postmaster_pid, status.in_recovery, status.timeline)
         before, self._running = self._running, running if status.is_accepting else None
         if before != self._running:
@@ -173,5 +176,6 @@ class ChecksBridge(PeriodicCheck):
         certificates, valid_for = check_certificates(uses, time.time())
         disks = check_disk_space((options.data_dir, *linked_directories(options)))
         unarchived = tuple(check_unarchived_wal(options.data_dir))
-        self._host_risks = (*disks, *certificates, *unarchived)
+        slots = check_slots(self._status, options.data_dir)
+        self._host_risks = (*disks, *slots, *certificates, *unarchived)
         self._schedule(min(valid_for, RETRY_INTERVAL) if unarchived else valid_for)

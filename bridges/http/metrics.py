@@ -1,14 +1,17 @@
-"""The metrics that `GET /metrics` derives from the status snapshot.
+"""The metrics that `GET /metrics` derives from the member's status and incidents.
 
-They use Patroni's names, so that existing dashboards and alerts keep working.
+Patroni's keep their names, so that existing dashboards and alerts keep working.
 """
 
 import json
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from typing import Any
 
 from regnal.bridges.metric import Measurement, Metric, Sample
+from regnal.messages.base import JsonText, MemberName
 from regnal.messages.identity import MemberIdentity
+from regnal.messages.postgres import PostgresStatus
 from regnal.messages.status import StatusSnapshot
 
 METRICS = (
@@ -176,6 +179,20 @@ CITUS_PROBLEMS = Metric(
 )
 """Reported by the leader of a Citus group."""
 
+LAST_FAILOVER_TIME = Metric(
+    "regnal_last_failover_time",
+    "gauge",
+    "Epoch seconds of the last automatic failover to this member, 0 if none is recorded.",
+)
+LOST_COMMITS = Metric(
+    "regnal_lost_commits",
+    "gauge",
+    "Acknowledged commits that this member knows to be lost, in its open incidents.",
+)
+SLOT_RETAINED_BYTES = Metric(
+    "regnal_slot_retained_bytes", "gauge", "WAL that the replication slot retains."
+)
+
 
 def snapshot_metrics(snapshot: StatusSnapshot) -> Sequence[Measurement]:
     """Return the snapshot's metrics. A Patroni metric that is missing from the snapshot
@@ -194,6 +211,32 @@ def snapshot_metrics(snapshot: StatusSnapshot) -> Sequence[Measurement]:
         sample = Sample(values[BACKUPS_IN_ORDER.name], {"why": why} if why else {})
         found.append(Measurement(BACKUPS_IN_ORDER, (sample,)))
     return found
+
+
+def incident_metrics(member: MemberName, document: JsonText) -> Sequence[Measurement]:
+    """Return the metrics of the member's `GET /incidents`.
+
+    Only the successor reports a failover, because a member that was down during a switchover
+    takes that for one.
+    """
+    incidents = json.loads(document)
+    failovers = (
+        datetime.fromisoformat(one["began"]).timestamp()
+        for one in incidents
+        if (one["change"], one["leader"]) == ("automatic", member)
+    )
+    losses = (one["loss"] for one in incidents if one["open"] and "loss" in one)
+    lost = sum(loss["acknowledged"] or 0 for loss in losses)
+    return (
+        Measurement(LAST_FAILOVER_TIME, (Sample(max(failovers, default=0)),)),
+        Measurement(LOST_COMMITS, (Sample(lost),)),
+    )
+
+
+def slot_metrics(status: PostgresStatus | None) -> Sequence[Measurement]:
+    retained = status.wal_retained_by_slots if status else {}
+    samples = [Sample(size, {"slot": name}) for name, size in retained.items()]
+    return (Measurement(SLOT_RETAINED_BYTES, samples),) if samples else ()
 
 
 def labels_of(snapshot: StatusSnapshot, group: int | None = None) -> Mapping[str, str]:

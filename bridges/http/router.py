@@ -50,7 +50,7 @@ from regnal.bridges.http.health import HealthContext, is_alive, is_primary
 from regnal.bridges.http.hlc_header import STAMP_HEADER, with_stamp
 from regnal.bridges.http.http1 import AnyResponse, HttpRequest, StreamedResponse
 from regnal.bridges.http.journal_stream import JournalReader, journal
-from regnal.bridges.http.metrics import snapshot_metrics
+from regnal.bridges.http.metrics import incident_metrics, snapshot_metrics
 from regnal.bridges.http.openapi import openapi_response
 from regnal.bridges.http.options import RestOptions
 from regnal.bridges.http.page import PAGE
@@ -209,7 +209,9 @@ class RestRouter:
         """Return the values of GET /metrics."""
         more = self._more_metrics() if self._more_metrics is not None else ()
         verdict = self._console.measurements() if self._console is not None else ()
-        return [*snapshot_metrics(self._served.snapshot), *verdict, *more]
+        served = self._served
+        incidents = incident_metrics(self._name, served.incidents.document)
+        return [*snapshot_metrics(served.snapshot), *incidents, *verdict, *more]
 
     def is_alive(self) -> bool:
         served = self._served
@@ -403,6 +405,8 @@ class RestRouter:
                 return self._explain(query)
             case "poolers":
                 return self._poolers.list_poolers()
+            case "access":
+                return self._confirm_access(request)
             case _:
                 return self._find_candidates(request)
 
@@ -513,6 +517,9 @@ class RestRouter:
         request_id = self._next_request_id()
         message = StatusAsked(request=request_id, caller=caller_of(request))
         return await self._emit_and_wait(request_id, message)
+
+    async def _confirm_access(self, request: HttpRequest) -> AnyResponse:
+        return self._access.confirm(request)
 
     async def _find_candidates(self, request: HttpRequest) -> AnyResponse:
         request_id = self._next_request_id()

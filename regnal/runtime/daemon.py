@@ -41,6 +41,7 @@ from regnal.bridges.heartbeat.bridge import HeartbeatBridge
 from regnal.bridges.heartbeat.key_sharing import KeySharing
 from regnal.bridges.heartbeat.keyring import Keyring
 from regnal.bridges.http.bridge import HttpBridge
+from regnal.bridges.http.metrics import slot_metrics
 from regnal.bridges.http.options import RestOptions
 from regnal.bridges.http.prober import is_running_at
 from regnal.bridges.http.upgrade_endpoint import UpgradeEndpoint
@@ -468,7 +469,7 @@ class Daemon:
                 lambda: self._journal.head.number,
                 self._journal.wait_for_record_after,
             ),
-            more_metrics=self._measure_publishers if self._publishing else None,
+            more_metrics=self._measure,
             check_postgres=self._postgres.accepts_writes,
             query_transactions=self._postgres.transaction_ages,
             upgrade=UpgradeEndpoint(
@@ -504,8 +505,9 @@ class Daemon:
         )
         return recover_incidents(self._journal_directory, incarnation)
 
-    def _measure_publishers(self) -> Sequence[Measurement]:
-        return publisher_metrics(self._publishing)
+    def _measure(self) -> Sequence[Measurement]:
+        published = publisher_metrics(self._publishing) if self._publishing else ()
+        return [*slot_metrics(self._bus.facts.postgres), *published]
 
     @property
     def _publishing(self) -> Sequence[PublisherStatistics]:
