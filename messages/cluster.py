@@ -45,6 +45,9 @@ _BLOCKING_OBSTACLES: tuple[Obstacle, ...] = (
 )
 """The obstacles with which no client can connect or commit. Any other leaves that open."""
 
+VERSION_CHANGE = "server_version"
+"""The name in `pending_restart_reason` of a minor release that is installed but does not run."""
+
 
 class Tags(Value):
     """The tags from a member's configuration."""

@@ -96,8 +96,8 @@ def member_findings(
                 "RESTART_PENDING",
                 "note",
                 name,
-                "has changed settings that require a restart",
-                f"regnalctl restart {shlex.join([settings.scope, name])}"
+                "needs a restart for changed settings or a minor update",
+                f"regnalctl roll {shlex.quote(settings.scope)} restart"
                 f"{_group(settings)} --pending, at a quiet time",
             )
     for problem in view.leader_member.citus_problems if view.leader_member else ():

@@ -53,6 +53,7 @@ from regnal.bridges.postgres.server.connections import (
 from regnal.bridges.postgres.server.exit_watcher import ExitWatcher
 from regnal.bridges.postgres.server.login_check import LOGIN_TIMEOUT
 from regnal.bridges.postgres.server.login_errors import is_starting
+from regnal.bridges.postgres.server.minor_update import MinorUpdateDetector
 from regnal.bridges.postgres.server.monitor_query import (
     QUERY_TIMEOUT,
     InvalidStatusResult,
@@ -143,6 +144,7 @@ class Monitor:
         )
         self._state = _MonitorState(StandbyTimeline(server))
         self._crashes = BackendCrashDetector()
+        self._minor_update = MinorUpdateDetector()
         self._wal_scanner = WalEndScanner(server, self.request_observation)
         self._last = PostgresStatus(process="absent", data_directory="missing")
         self._observed_changes = 0
@@ -431,6 +433,9 @@ class Monitor:
             changes["replay_needs_restart"] = bool(needed) or result.has_recovery_target
         intent = self._server.intent
         pending = intent.differing_arguments(result.settings)
+        pending |= self._minor_update.pending_change(
+            self._server.options, status.server_version, time.monotonic()
+        )
         if status.in_recovery:
             written = read_recovery_conf(self._server.options)
             pending |= differing_settings(self._server.recovery_conf, written)

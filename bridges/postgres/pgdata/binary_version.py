@@ -5,7 +5,7 @@ import logging
 import re
 from pathlib import Path
 
-from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.errors import OperationError, ProgramNotStarted
 from regnal.bridges.postgres.guc.rules import MalformedRule, parse_version
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.process.run import (
@@ -59,7 +59,8 @@ def binary_version(options: PostgresOptions) -> int:
 
 def version_of(binary: Path) -> int:
     """Return the version that a server binary reports. Raises OperationError and OSError."""
-    return _query_version(binary, binary.stat().st_mtime_ns)
+    file = binary.stat()
+    return _query_version(binary, (file.st_ino, file.st_mtime_ns))
 
 
 def parse_output(text: str) -> int:
@@ -82,12 +83,15 @@ def major_of(version: int) -> int:
 
 
 @functools.cache
-def _query_version(binary: Path, _modified_at: int) -> int:
-    """Run `postgres --version`. `_modified_at` (nanoseconds) invalidates the cache
-    after an upgrade.
+def _query_version(binary: Path, _identity: tuple[int, int]) -> int:
+    """Run `postgres --version`. The file's `_identity` invalidates the cache after an upgrade.
+
+    A failure is not cached, because the binary can be installed before its libraries.
     """
     with CancelToken() as cancel:
         result = run_program(
             [binary, "--version"], cancel=cancel, timeout=VERSION_TIMEOUT
         )
+    if result.exit_status:
+        raise ProgramNotStarted(binary.name, result.output)
     return parse_output(result.stdout)

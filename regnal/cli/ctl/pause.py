@@ -4,7 +4,7 @@ from typing import Literal
 
 import click
 
-from regnal.cli.ctl.invocation import print_hint
+from regnal.cli.ctl.invocation import is_patronictl, print_hint
 from regnal.cli.ctl.member_selection import cluster_argument, group_option
 from regnal.cli.ctl.rest import report_rejection
 from regnal.cli.ctl.session import CtlSession, pass_session
@@ -13,7 +13,7 @@ from regnal.messages.cluster import ClusterView, MemberView
 from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable, RestResponse
 from regnal.operations.session import ClusterHandle
-from regnal.operations.settings import ClusterSettings
+from regnal.operations.settings import ClusterSettings, dynamic_configuration
 from regnal.operations.waiting import wait_while
 
 Verb = Literal["pause", "resume"]
@@ -58,28 +58,20 @@ def _toggle(
     view = cluster.read()
     should_pause = verb == "pause"
     if ClusterSettings.of(view).paused == should_pause:
-        raise click.ClickException(
-            f"Cluster is {'already' if should_pause else 'not'} paused"
-        )
-    response = patch_config(
-        CtlMemberClient(session), view, {"pause": True if should_pause else None}
-    )
-    if response.status != 200:
-        report_rejection(
-            f"Failed: {verb} cluster management status code={response.status}, "
-            f"({response.text})"
-        )
+        outcome = f"Cluster is {'already' if should_pause else 'not'} paused"
+        # Without a configuration, the name may be wrong, or the members may still be paused.
+        if is_patronictl() or dynamic_configuration(view) is None:
+            raise click.ClickException(outcome)
+        outcome += ": nothing was changed"
+    elif _request(session, view, verb):
+        outcome = f"Success: cluster management is {verb}d"
+        if wait:
+            click.echo(
+                f"'{verb}' request sent, waiting until it is recognized by all nodes"
+            )
+    else:
         return
-    if not should_pause and view.leader is None:
-        click.echo(
-            "Warning: the cluster has no leader. If a primary runs without its daemon, start that "
-            "daemon now, or another member may be promoted",
-            err=True,
-        )
     if wait:
-        click.echo(
-            f"'{verb}' request sent, waiting until it is recognized by all nodes"
-        )
         timeout = ClusterSettings.of(view).loop_wait + WAIT_MARGIN
         if pending := _wait(cluster, view, should_pause, timeout):
             report_rejection(
@@ -87,11 +79,31 @@ def _toggle(
                 f"{', '.join(pending)} within {timeout:g} s. It need not be repeated"
             )
             return
-    click.echo(f"Success: cluster management is {verb}d")
+    click.echo(outcome)
     if group is None and cluster.group is not None:
         print_hint(
             f"Hint: this applies only to Citus group {cluster.group}; see --group."
         )
+
+
+def _request(session: CtlSession, view: ClusterView, verb: Verb) -> bool:
+    """Return True if a member has stored the change."""
+    response = patch_config(
+        CtlMemberClient(session), view, {"pause": True if verb == "pause" else None}
+    )
+    if response.status != 200:
+        report_rejection(
+            f"Failed: {verb} cluster management status code={response.status}, "
+            f"({response.text})"
+        )
+        return False
+    if verb == "resume" and view.leader is None:
+        click.echo(
+            "Warning: the cluster has no leader. If a primary runs without its daemon, start that "
+            "daemon now, or another member may be promoted",
+            err=True,
+        )
+    return True
 
 
 def patch_config(

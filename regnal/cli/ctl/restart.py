@@ -10,13 +10,14 @@ from typing import Any
 
 import click
 
+from regnal.cli.ctl.invocation import is_patronictl
 from regnal.cli.ctl.list import print_members
 from regnal.cli.ctl.member_selection import (
+    cluster_argument,
     confirm_members,
     force_option,
     group_option,
     members_argument,
-    one_cluster_argument,
     role_option,
     select_members,
 )
@@ -26,8 +27,9 @@ from regnal.cli.ctl.times import NOW, example_time, parse_scheduled
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import MemberView
 from regnal.operations.frontend import confirm_or_abort
-from regnal.operations.groups import GroupMember
+from regnal.operations.groups import GroupMember, Groups
 from regnal.operations.member_client import RESTART_TIMEOUT, CtlMemberClient
+from regnal.operations.pending_restarts import with_current_restarts
 from regnal.operations.rest_client import READ_TIMEOUT, MemberUnreachable
 from regnal.operations.settings import ClusterSettings
 from regnal.operations.waiting import wait_while
@@ -44,7 +46,7 @@ two.
 
 
 @click.command("restart")
-@one_cluster_argument
+@cluster_argument
 @members_argument
 @group_option
 @role_option("Restart only members with this role")
@@ -67,7 +69,7 @@ two.
 @pass_session
 def restart_command(
     session: CtlSession,
-    cluster_name: str,
+    cluster_name: str | None,
     member_names: tuple[str, ...],
     group: int | None,
     role: str | None,
@@ -79,7 +81,14 @@ def restart_command(
     force: bool,
 ) -> None:
     """Restart cluster member"""
-    groups = session.groups(cluster_name, group).read()
+    groups = _read_groups(session, cluster_name, group)
+    client = CtlMemberClient(session)
+    if pending:
+        views = {
+            number: with_current_restarts(client, view)
+            for number, view in groups.views.items()
+        }
+        groups = groups._replace(views=views)
     select_members(groups, (), role)
     print_members(groups)
     members = select_members(groups, member_names, role)
@@ -94,10 +103,18 @@ def restart_command(
     if not force:
         _confirm(members, scheduled_at, pending)
     body = _request_body(scheduled_at, postgres_version, pending, timeout, force)
-    client = CtlMemberClient(session)
     for _, _, member in members:
         _restart(client, member, body, force)
     client.finish()
+
+
+def _read_groups(
+    session: CtlSession, cluster_name: str | None, group: int | None
+) -> Groups:
+    """Under the name `patronictl`, the cluster must be named, as Patroni requires."""
+    if cluster_name is None and is_patronictl():
+        raise click.UsageError("Missing argument 'CLUSTER_NAME'.")
+    return session.groups(session.scope(cluster_name), group).read()
 
 
 def _scheduled_time(
@@ -228,7 +245,7 @@ def _wait_for_self_restart(client: CtlMemberClient, member: MemberView) -> bool:
 
 
 @click.command("reload")
-@one_cluster_argument
+@cluster_argument
 @members_argument
 @group_option
 @role_option("Reload only members with this role")
@@ -236,14 +253,14 @@ def _wait_for_self_restart(client: CtlMemberClient, member: MemberView) -> bool:
 @pass_session
 def reload_command(
     session: CtlSession,
-    cluster_name: str,
+    cluster_name: str | None,
     member_names: tuple[str, ...],
     group: int | None,
     role: str | None,
     force: bool,
 ) -> None:
     """Reload cluster member configuration"""
-    groups = session.groups(cluster_name, group).read()
+    groups = _read_groups(session, cluster_name, group)
     select_members(groups, (), role)
     print_members(groups)
     members = select_members(groups, member_names, role)

@@ -17,6 +17,7 @@ from regnal.messages.cluster import ClusterView
 from regnal.messages.incidents import format_outage_duration
 from regnal.operations.exclusion import check_roll_may_run, reject_during_local_restore
 from regnal.operations.member_client import CtlMemberClient
+from regnal.operations.pending_restarts import with_current_restarts
 from regnal.operations.poolers import HoldMode
 from regnal.operations.roll.execution import RollExecution, RollOptions, RollTiming
 from regnal.operations.roll.start import check_runner, new_roll, resumed_roll
@@ -157,6 +158,8 @@ def roll_command(
         )
     check_roll_may_run(view)
     reject_during_local_restore(session, cluster.scope)
+    if pending:
+        view = with_current_restarts(CtlMemberClient(session), view)
     print_members(cluster.as_groups(view))
     found = read_roll(view)
     if found is None:

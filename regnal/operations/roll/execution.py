@@ -203,7 +203,7 @@ class RollExecution:
         if pending and self._roll.pending and self._task.action != "reload":
             raise CommandError(
                 f"The roll has finished, but a restart is still pending on {', '.join(pending)}. "
-                f"`{suggested_command('list')}` shows the parameters"
+                f"`{suggested_command('list')}` shows the reasons"
             )
 
     def _describe_interruption(self) -> str:

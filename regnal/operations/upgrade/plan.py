@@ -1,5 +1,6 @@
 """Check every member, and print the plan of an upgrade."""
 
+import json
 from http import HTTPStatus
 from multiprocessing.pool import ThreadPool
 
@@ -8,7 +9,7 @@ from pydantic import ValidationError
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
 from regnal.messages.application_name import sender_key
 from regnal.messages.base import MemberName, Seconds
-from regnal.messages.cluster import ClusterView, MemberView
+from regnal.messages.cluster import VERSION_CHANGE, ClusterView, MemberView
 from regnal.messages.frozen import frozen
 from regnal.messages.upgrade import UpgradeCheck
 from regnal.operations.errors import CommandError
@@ -211,12 +212,18 @@ def _find_cluster_problems(view: ClusterView) -> list[str]:
             problems.append(
                 f"{member.name} does not stream; repair it or stop its daemon"
             )
-        elif member.pending_restart:
+        elif _has_pending_settings(member):
             problems.append(
                 f"{member.name} has a pending restart, and if those settings failed, neither "
                 "version would start; apply them first with `regnalctl roll --pending restart`"
             )
     return problems
+
+
+def _has_pending_settings(member: MemberView) -> bool:
+    """A minor update does not count: it often comes with the packages of the new version."""
+    reasons = json.loads(member.pending_restart_reason or "{}")
+    return member.pending_restart and list(reasons) != [VERSION_CHANGE]
 
 
 def choose_held_back(

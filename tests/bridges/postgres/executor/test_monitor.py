@@ -38,6 +38,7 @@ from tests.bridges.postgres.recorder import (
     start_standby,
 )
 from tests.bridges.postgres.servers import sql
+from tests.servers.minor_updates import install_minor_update, link_programs
 from tests.servers.postgres import needs_postgres
 
 figures = logging.getLogger("figures")
@@ -468,6 +469,22 @@ def test_pending_restart_is_reported_with_its_reasons(primary: MemberHarness) ->
     assert reason["max_connections"] == {"old_value": "100", "new_value": "42"}
     assert reason["shared_buffers"]["old_value"] == "16MB"
     assert reason["shared_buffers"]["new_value"] == "32MB"
+    primary.do(
+        RestartPostgres(role="primary", upstream=None, timeout=60.0), PostgresStarted
+    )
+    assert not primary.observe().pending_restart
+
+
+@pytest.mark.server
+def test_minor_update_is_pending_until_the_restart(primary: MemberHarness) -> None:
+    programs = link_programs(primary.options.data_dir.parent / "programs")
+    primary.bridge.reconfigure(dataclasses.replace(primary.options, bin_dir=programs))
+    assert not primary.observe_after_reload().pending_restart
+
+    old, new = install_minor_update(programs)
+    assert json.loads(primary.observe().pending_restart_reason or "{}") == {
+        "server_version": {"old_value": old, "new_value": new}
+    }
     primary.do(
         RestartPostgres(role="primary", upstream=None, timeout=60.0), PostgresStarted
     )

@@ -310,16 +310,36 @@ def test_pausing_works_without_leader_and_with_dead_members(
         ("resume", False, "Cluster is not paused"),
     ],
 )
-def test_redundant_pause_or_resume_is_an_error(
+def test_redundant_pause_or_resume_is_an_error_only_for_patronictl(
     tmp_path: Path,
     members: dict[str, FakeMember],
     verb: str,
     paused: bool,
     error: str,
 ) -> None:
-    result = Ctl(tmp_path, dcs_with(members, config={"pause": paused}))(verb)
+    ctl = Ctl(tmp_path, dcs_with(members, config={"pause": paused}))
 
-    assert (result.exit_code, result.stderr) == (1, f"Error: {error}\n")
+    theirs, ours = ctl(verb, program="patronictl"), ctl(verb)
+
+    assert (theirs.exit_code, theirs.stderr) == (1, f"Error: {error}\n")
+    assert (ours.exit_code, ours.output) == (0, f"{error}: nothing was changed\n")
+    assert not any(one.requests for one in members.values())
+
+
+def test_repeated_pause_still_waits_for_the_members(
+    tmp_path: Path, members: dict[str, FakeMember], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("regnal.cli.ctl.pause.WAIT_MARGIN", -1.0)
+    dcs = dcs_with(members, config={"pause": True, "loop_wait": 1}, n1={"pause": True})
+
+    result = Ctl(tmp_path, dcs)("pause", "--wait")
+
+    assert result.exit_code == 1
+    assert "not confirmed by n2" in result.output
+
+
+def test_resume_of_an_unknown_cluster_fails(tmp_path: Path) -> None:
+    assert Ctl(tmp_path, MemoryDCS({}))("resume", "dmeo").exit_code == 1
 
 
 def test_pause_fails_without_a_reachable_member(tmp_path: Path) -> None:

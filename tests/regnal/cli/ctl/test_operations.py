@@ -177,6 +177,33 @@ def test_pending_restart_tolerates_a_member_that_restarted_itself(
     assert ctl("restart", "demo", "--pending", "--force").stdout.endswith(ends_with)
 
 
+def test_pending_asks_the_members_because_their_keys_are_late(
+    tmp_path: Path, members: dict[str, FakeMember]
+) -> None:
+    for name, is_pending in (("n1", False), ("n2", True)):
+        status = json.dumps({"state": "running", "pending_restart": is_pending})
+        members[name].responses["GET /patroni?now"] = (200, status)
+    dcs = dcs_with(members, n1={"hlc": "x", "pending_restart": True}, n2={"hlc": "x"})
+
+    result = Ctl(tmp_path, dcs)("restart", "--pending", "--force")
+
+    assert result.exit_code == 0
+    assert result.stdout.count("Success") == 1
+    assert result.stdout.endswith("Success: restart on member n2\n")
+
+
+@pytest.mark.parametrize("command", ["restart", "reload"])
+def test_only_patronictl_needs_the_name_of_the_configured_cluster(
+    tmp_path: Path, members: dict[str, FakeMember], command: str
+) -> None:
+    ctl = Ctl(tmp_path, dcs_with(members))
+
+    assert ctl(command, "--force", program="patronictl").exit_code == 2
+    assert not any(one.requests for one in members.values())
+    assert ctl(command, "--force").exit_code == 0
+    assert all(one.requests for one in members.values())
+
+
 def test_pending_does_nothing_if_no_member_needs_a_restart(
     tmp_path: Path, members: Members
 ) -> None:

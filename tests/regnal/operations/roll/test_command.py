@@ -245,6 +245,14 @@ def test_resumed_roll_repeats_an_unconfirmed_reload(tmp_path, members):
     assert "The reload is not confirmed on n2:" in result.output
 
 
+def test_pending_follows_the_members_and_not_their_late_keys(tmp_path, members):
+    regnal = {**CAUGHT_UP, "hlc": "x"}
+    dcs = dcs_with(members, n1=regnal | {"pending_restart": True}, n2=regnal, n3=regnal)
+    report(members["n2"], pending_restart=True)
+    result = Ctl(tmp_path, dcs)("roll", "restart", "--pending", "--dry-run")
+    assert result.output.endswith("\n  1. restart on n2\n")
+
+
 def test_restart_that_stays_pending_is_not_success(tmp_path, members):
     pending = {**CAUGHT_UP, "pending_restart": True}
     dcs = dcs_with(members, n1=CAUGHT_UP, n2=pending, n3=CAUGHT_UP)

@@ -58,6 +58,19 @@ def test_strict_mode_may_be_given_as_a_string() -> None:
         plan.choose_held_back(cluster("pg2", synchronous_mode_strict="on"), "pg2")
 
 
+def test_only_pending_settings_block_the_upgrade() -> None:
+    def read(*names: str) -> None:
+        reason = json.dumps({name: {} for name in names})
+        leader = member(
+            "pg1", role="primary", pending_restart=True, pending_restart_reason=reason
+        )
+        plan.read_fit_cluster(Mock(read=lambda: view(leader)))
+
+    read("server_version")
+    with pytest.raises(CommandError, match="pg1 has a pending restart"):
+        read("server_version", "shared_buffers")
+
+
 def test_pause_may_be_given_as_a_string() -> None:
     given = cluster("pg2", pause="false")
     assert plan.read_fit_cluster(Mock(read=lambda: given)) is given
