@@ -302,8 +302,8 @@ def _lags(view: ClusterView) -> dict[MemberName, int]:
 def _blocked_actions(view: ClusterView | None) -> dict[str, str]:
     """Return the actions that cannot succeed now, each with the reason."""
     if view is None:
-        actions = ("switchover", "failover", "pause", "reinitialize")
-        return dict.fromkeys(actions, "the DCS is unreachable")
+        actions = ("switchover", "cancel_switchover", "failover", "pause")
+        return dict.fromkeys((*actions, "reinitialize"), "the DCS is unreachable")
     if all(member.name == view.leader_name for member in view.members):
         return dict.fromkeys(("switchover", "failover"), "there is no replica")
     return {}

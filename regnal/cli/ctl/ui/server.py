@@ -38,6 +38,7 @@ logger = logging.getLogger(__name__)
 
 ACTIONS: dict[tuple[str, str], Method] = {
     ("POST", "switchover"): "POST",
+    ("DELETE", "switchover"): "DELETE",
     ("POST", "failover"): "POST",
     ("PATCH", "config"): "PATCH",
 }
@@ -87,7 +88,7 @@ class ConsoleApplication:
                 monitor = self._namespace.monitors.get(scope)
                 if monitor is None:
                     return text(404, "There is no such cluster; / lists the clusters")
-                if is_safe and name != "candidates":
+                if is_safe and name not in ("access", "candidates"):
                     return await self._read(monitor, name, query)
                 return await self._act(monitor, name, request)
             case _:
@@ -111,7 +112,7 @@ class ConsoleApplication:
     def _overview(self, monitor: ClusterMonitor) -> dict[str, Any]:
         overview = monitor.overview()
         if self._members is None:
-            actions = ("switchover", "failover", "pause")
+            actions = ("switchover", "cancel_switchover", "failover", "pause")
             overview["blocked_actions"] = dict.fromkeys(actions, READ_ONLY)
         return overview
 
@@ -144,6 +145,8 @@ class ConsoleApplication:
         rejection = await self._access.check(request)
         if rejection is not None:
             return rejection
+        if (request.method, name) == ("GET", "access"):
+            return text(200, "Access is granted")
         if (request.method, name) == ("GET", "candidates"):
             return json_document(await monitor.console.candidates())
         method = ACTIONS.get((request.method, name))

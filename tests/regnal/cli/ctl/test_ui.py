@@ -45,7 +45,8 @@ class Console(NamedTuple):
     ) -> ApiResponse:
         connection = http.client.HTTPConnection("127.0.0.1", self.port, TIMEOUT)
         with contextlib.closing(connection):
-            connection.request(method, path, body and json.dumps(body), headers)
+            content = None if body is None else json.dumps(body)
+            connection.request(method, path, content, headers)
             return read_response(connection)
 
     def overview(self, scope: str) -> Any:
@@ -160,6 +161,17 @@ def test_actions_need_the_consoles_account_and_are_limited(tmp_path: Path) -> No
         assert console.changes == []
         assert console.request(*SWITCHOVER, **SIGNED_IN).text == "Done"
         assert console.changes == [("POST", "/switchover", {"leader": "n1"})]
+
+
+def test_signed_in_user_can_cancel_a_scheduled_switchover(tmp_path: Path) -> None:
+    access, cancel = "/clusters/demo/access", ("DELETE", SWITCHOVER[1], {})
+    with running(tmp_path, ACCOUNT) as console:
+        console.leader.responses["DELETE /switchover"] = (200, "Deleted")
+        assert console.request("GET", access).status == 401
+        assert console.request("GET", access, **SIGNED_IN).status == 200
+        assert console.request(*cancel).status == 401
+        assert console.changes == []
+        assert console.request(*cancel, **SIGNED_IN).text == "Deleted"
 
 
 def test_a_loopback_console_rejects_other_host_names(tmp_path: Path) -> None:
