@@ -25,10 +25,13 @@ LATEST = "latest"
 MAXIMUM_NAME = 200
 """Maximum length of an incident name, in characters."""
 
+MAXIMUM_CLIENTS = 8
+"""Maximum number of clients that wait for a report. Each one delays the next by seconds."""
+
 STOP_TIMEOUT: Seconds = 1.0
 
 REFRESH_INTERVAL = 15
-"""Interval in seconds at which a browser reloads the report of an ongoing incident."""
+"""Interval in seconds at which a browser asks again for a report that is not final."""
 
 CONTENT_TYPES = {
     "json": JSON,
@@ -89,14 +92,15 @@ class _Job:
 
 
 class ExplainEndpoint:
-    """The worker thread for reports. It serves one client at a time, and other clients
-    get status 503.
+    """The worker thread for reports. It serves the clients one at a time, in the order
+    of their arrival.
     """
 
     def __init__(self, explain: Explain) -> None:
         self._explain = explain
         self._jobs: queue.SimpleQueue[_Job | None] = queue.SimpleQueue()
-        self._current: _Job | None = None
+        self._turn = asyncio.Lock()
+        self._client_count = 0
         self._thread = threading.Thread(
             target=self._work, name="http-explain", daemon=True
         )
@@ -105,9 +109,7 @@ class ExplainEndpoint:
         self._thread.start()
 
     def stop(self) -> None:
-        current = self._current
-        if current is not None:
-            current.canceled.set()
+        """Call this after the server has stopped, which cancels the clients' reports."""
         self._jobs.put(None)
         if self._thread.is_alive():
             self._thread.join(STOP_TIMEOUT)
@@ -116,15 +118,17 @@ class ExplainEndpoint:
         """Wait for a report. This runs in the event loop and is canceled if the client
         disconnects.
         """
-        if self._current is not None:
+        if self._client_count >= MAXIMUM_CLIENTS:
             return BUSY
         loop = asyncio.get_running_loop()
         job = _Job(request, loop, loop.create_future(), threading.Event())
-        self._current = job
-        self._jobs.put(job)
+        self._client_count += 1
         try:
-            return await job.done
+            async with self._turn:
+                self._jobs.put(job)
+                return await job.done
         finally:
+            self._client_count -= 1
             job.canceled.set()
 
     def _work(self) -> None:
@@ -137,11 +141,14 @@ class ExplainEndpoint:
                     "Explaining %s for a client failed.", job.request.incident
                 )
             finally:
-                self._current = None
                 job.deliver(result)
 
 
-BUSY = ExplainResult(503, b"Another explanation is under way; try again later")
+BUSY = ExplainResult(
+    503,
+    f"{MAXIMUM_CLIENTS} other clients are waiting for a report; try again in "
+    f"{REFRESH_INTERVAL} seconds, as a browser does by itself".encode(),
+)
 FAILED = ExplainResult(500, b"Internal error")
 
 
@@ -174,11 +181,12 @@ async def explain(
     summary = _find_incident(incidents, incident)
     started_at = str(summary["began"]) if summary is not None else None
     result = await endpoint.generate(ExplainQuery(incident, output_format, started_at))
+    # A report can fail during its incident, so a browser must reload an error too.
+    is_ongoing = summary is not None and not summary["settled"]
+    should_reload = output_format == "html" and (is_ongoing or result is BUSY)
+    headers = (("Refresh", str(REFRESH_INTERVAL)),) if should_reload else ()
     if result.status != 200:
-        return Response(result.status, result.body)
-    # Make a browser reload the page while the incident is ongoing.
-    is_live = output_format == "html" and summary is not None and not summary["settled"]
-    headers = (("Refresh", str(REFRESH_INTERVAL)),) if is_live else ()
+        return Response(result.status, result.body, headers=headers)
     policy = REPORT_POLICY if output_format == "html" else INERT_POLICY
     return Response(200, result.body, CONTENT_TYPES[output_format], headers, policy)
 

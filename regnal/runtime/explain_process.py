@@ -72,8 +72,8 @@ class ExplainProcessResult(NamedTuple):
     error: str
     """The process's error output or the reason why it was killed. Empty on success."""
 
-    is_busy: bool = False
-    """True if the process did not run because another one did."""
+
+CANCELED = ExplainProcessResult(None, b"", "it was canceled")
 
 
 class ExplainRequest(NamedTuple):
@@ -128,16 +128,14 @@ class Explainer:
         self._client = client_document(client)
 
     def explain(
-        self, request: ExplainRequest, canceled: threading.Event, *, wait: bool = True
+        self, request: ExplainRequest, canceled: threading.Event
     ) -> ExplainProcessResult:
-        """Run an explanation until it finishes or `canceled` is set.
-
-        If another one is running, wait for it if `wait` is set, and otherwise fail with
-        `BUSY`.
+        """Wait for any other explanation, and run this one until it finishes or
+        `canceled` is set.
         """
         while not self._lock.acquire(timeout=POLL_INTERVAL):
-            if not wait or canceled.is_set():
-                return ExplainProcessResult(None, b"", BUSY, is_busy=True)
+            if canceled.is_set():
+                return CANCELED
         try:
             result = self._explain(request, canceled)
             observer_directories = [
@@ -166,14 +164,12 @@ class Explainer:
         return self._run(request, [str(self._directory), *others], canceled)
 
     def respond(self, query: ExplainQuery, canceled: threading.Event) -> ExplainResult:
-        """Answer a REST API request for an explanation, without waiting for one that is
-        already running.
-        """
+        """Answer a REST API request for an explanation."""
         since = None if query.since is None else lookback_start(query.since)
         request = ExplainRequest(
             query.incident, query.output_format, since, with_coordinator=True
         )
-        result = self.explain(request, canceled, wait=False)
+        result = self.explain(request, canceled)
         return ExplainResult(
             http_status(result), result.output or result.error.encode()
         )
@@ -242,14 +238,9 @@ def http_status(result: ExplainProcessResult) -> int:
     """Return the HTTP status for `GET /explain`."""
     if result.status == 0:
         return 200
-    if result.is_busy:
-        return 503
     # click prefixes user errors, such as an unknown incident, with `Error: `.
     is_user_error = result.status == 1 and result.error.startswith("Error: ")
     return 404 if is_user_error else 500
-
-
-BUSY = "another explanation is in progress; try again later"
 
 
 def run_low_priority(
@@ -330,7 +321,7 @@ def _collect_output(
         pipes.register(process.stderr, selectors.EVENT_READ, error)
         while pipes.get_map():
             if canceled.is_set():
-                return ExplainProcessResult(None, b"", "it was canceled")
+                return CANCELED
             if time.monotonic() > deadline:
                 return ExplainProcessResult(
                     None, b"", f"it took longer than {timeout:.0f} s"

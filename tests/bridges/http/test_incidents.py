@@ -5,12 +5,17 @@ import json
 import socket
 import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import replace
 from typing import Any
 
 import pytest
 
-from regnal.bridges.http.explain_endpoint import ExplainQuery, ExplainResult
+from regnal.bridges.http.explain_endpoint import (
+    MAXIMUM_CLIENTS,
+    ExplainQuery,
+    ExplainResult,
+)
 from regnal.bridges.http.options import BasicCredentials
 from regnal.messages.requests import AcknowledgementRequested, RequestRejected
 from regnal.messages.status import PublishIncidents
@@ -234,16 +239,32 @@ def test_invalid_explain_query_is_rejected(explainer: RunningApi, query: str) ->
     assert explainer.status(f"/explain?{query}") == 400
 
 
-def test_only_one_explanation_runs_at_a_time(
+def test_clients_wait_for_their_turn_and_one_too_many_is_told_to_reload(
     explainer: RunningApi, fake_explainer: FakeExplainer
 ) -> None:
-    first = threading.Thread(target=explainer.request, args=("GET", "/explain"))
-    first.start()
-    assert fake_explainer.started.wait(TIMEOUT)
-    assert explainer.status("/explain") == 503
+    with ThreadPoolExecutor(MAXIMUM_CLIENTS + 1) as pool:
+        replies = [
+            pool.submit(explainer.request, "GET", "/explain?format=html")
+            for _ in range(MAXIMUM_CLIENTS + 1)
+        ]
+        rejected = next(as_completed(replies, TIMEOUT)).result()
+        assert fake_explainer.started.wait(TIMEOUT)
+        assert len(fake_explainer.asked) == 1
+        fake_explainer.may_finish.set()
+    assert (rejected.status, "refresh" in rejected.headers) == (503, True)
+    assert [one.result().status for one in replies].count(200) == MAXIMUM_CLIENTS
+
+
+@pytest.mark.parametrize("status", [200, 404, 500])
+@pytest.mark.parametrize("settled", [None, "2026-12-23T03:00:09+00:00"])
+def test_browser_reloads_only_the_report_of_an_ongoing_incident_even_if_it_fails(
+    explainer: RunningApi, fake_explainer: FakeExplainer, status: int, settled: Any
+) -> None:
+    publish(explainer, [INCIDENTS[1] | {"settled": settled}])
     fake_explainer.may_finish.set()
-    first.join(TIMEOUT)
-    assert len(fake_explainer.asked) == 1
+    fake_explainer.response = ExplainResult(status, b"")
+    reply = explainer.request("GET", "/explain?format=html")
+    assert ("refresh" in reply.headers) == (settled is None)
 
 
 @pytest.mark.parametrize("how", ["closes", "has sent all"])

@@ -4,15 +4,16 @@ import json
 import os
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import psutil
 import pytest
 from pydantic_core import from_json
 
+from regnal.bridges.http.explain_endpoint import ExplainQuery
 from regnal.bridges.http.options import BasicCredentials, ClientOptions
 from regnal.runtime.explain_process import (
-    BUSY,
     NICENESS,
     OOM_SCORE,
     Explainer,
@@ -198,23 +199,24 @@ def test_incident_name_is_never_parsed_as_an_option(name: str) -> None:
     assert "there is no incident" in explained.error
 
 
-def test_only_one_explanation_runs_at_a_time(tmp_path: Path) -> None:
-    explainer = Explainer(tmp_path, python("import time; time.sleep(60)"))
-    stop = threading.Event()
-    first = threading.Thread(
-        target=explainer.explain, args=(request_for("latest"), stop), daemon=True
+def test_client_waits_for_the_daemons_own_explanation(tmp_path: Path) -> None:
+    log = tmp_path / "log"
+    program = (
+        f"import sys, time; print(sys.argv[1], file=open({str(log)!r}, 'a'), flush=True); "
+        "time.sleep(60 * sys.argv[1].endswith('own'))"
     )
-    first.start()
-    canceled = threading.Event()
-    canceled.set()  # Makes the request return immediately if it is not rejected.
-
-    def try_explain() -> ExplainProcessResult:
-        return explainer.explain(request_for("latest"), canceled, wait=False)
-
-    wait_for("a busy rejection", lambda: try_explain().error == BUSY)
-    assert http_status(try_explain()) == 503
-    stop.set()
-    first.join(TIMEOUT)
+    explainer, stop = Explainer(tmp_path, python(program)), threading.Event()
+    with ThreadPoolExecutor() as pool:
+        pool.submit(explainer.explain, request_for("own"), stop)
+        wait_for("the first process", log.exists)
+        query = ExplainQuery("client", "html", None)
+        patient = pool.submit(explainer.respond, query, never_canceled())
+        leaving = threading.Event()
+        leaving.set()
+        abandoned = explainer.respond(query._replace(incident="gone"), leaving)
+        stop.set()
+    assert (patient.result().status, abandoned.status) == (200, 500)
+    assert log.read_text().split() == ["--incident=own", "--incident=client"]
 
 
 def test_terminal_signals_do_not_reach_the_process() -> None:
