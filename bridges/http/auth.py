@@ -29,6 +29,7 @@ from regnal.bridges.http.callers import (
 from regnal.bridges.http.http1 import HttpRequest
 from regnal.bridges.http.member_inquiry import MemberInquiry
 from regnal.bridges.http.options import RestOptions
+from regnal.bridges.http.report_passes import ReportPasses
 from regnal.bridges.http.responses import Response, text
 from regnal.bridges.own_addresses import source_addresses
 from regnal.messages.base import MemberName, Seconds
@@ -98,6 +99,7 @@ class AccessControl:
         self._inquiry = inquiry
         self._view = view
         self._logged: set[str] = set()
+        self._passes = ReportPasses()
         self.citus_groups: CitusGroups | None = None
         self.reconfigure(options)
 
@@ -122,7 +124,19 @@ class AccessControl:
                 f"Access is denied for {request.address}: {MEMBERS_ONLY}. "
                 f"To allow it, {MEMBERS_ONLY_REMEDY}.",
             )
-        return _check_identity(options, request)
+        rejection = _check_identity(options, request)
+        lacks_password = rejection is not None and rejection.status == 401
+        if lacks_password and self._passes.admits(options, request):
+            return None
+        return rejection
+
+    def confirm(self, request: HttpRequest) -> Response:
+        """Return the response to a `GET /access` that has passed `check`."""
+        options = self._options
+        headers = [("Cache-Control", "no-store")]
+        if options.credentials is not None:
+            headers.append(self._passes.issue(options, request))
+        return text(200, "Access is granted", tuple(headers))
 
     async def allows(self, request: HttpRequest) -> bool:
         """Return True if the client could change the cluster, and log nothing."""

@@ -247,6 +247,11 @@ _GET: Mapping[str, Endpoint] = {
         },
         is_protected=True,
     ),
+    "access": Endpoint(
+        "Check the client's credentials",
+        {200: "They are valid. With a password, a cookie then admits `GET /explain`."},
+        is_protected=True,
+    ),
     "candidates": Endpoint(
         "Find out which members could become the leader now",
         {200: _json("Candidates", "The verdicts."), 503: "The cluster is not known."},

@@ -30,7 +30,7 @@ from regnal.messages.identity import IdentityTuple, MemberIdentity
 logger = logging.getLogger(__name__)
 
 NO_STORE = (("Cache-Control", "no-store"),)
-PROTECTED_ENDPOINTS = ("events", "explain")
+PROTECTED_ENDPOINTS = ("access", "events", "explain")
 """Endpoints that require the same authorization as unsafe requests to the daemon."""
 
 
@@ -146,6 +146,8 @@ class ObserverHttpServer:
             rejection = await self._access.check(request)
             if rejection is not None:
                 return rejection
+            if name == "access":
+                return self._access.confirm(request)
             if name == "events":
                 return self._events.respond(query, request.headers)
             request.ends_with_client = True

@@ -105,6 +105,20 @@ class Browser:
     def click(self, selector: str) -> None:
         self.run("document.querySelector(arguments[0]).click()", selector)
 
+    @contextmanager
+    def following(self, selector: str) -> Iterator[None]:
+        """Click a link that opens a new tab, and steer that tab until the block ends."""
+        driver = self.driver
+        first, known = driver.current_window_handle, set(driver.window_handles)
+        self.click(selector)
+        (tab,) = self.wait("the tab", lambda: set(driver.window_handles) - known)
+        driver.switch_to.window(tab)
+        try:
+            yield
+        finally:
+            driver.close()
+            driver.switch_to.window(first)
+
     def wait(self, description: str, condition: Callable[[], Any]) -> Any:
         """Wait until `condition` returns a true value, and return it."""
         deadline = time.monotonic() + DEADLINE

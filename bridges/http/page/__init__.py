@@ -21,6 +21,8 @@ SCRIPTS = (
     "trends.js",
     "render.js",
     "actions.js",
+    "account.js",
+    "start.js",
 )
 CLUSTER_LIST_SCRIPTS = ("format.js", "headline.js", "clusters.js")
 

@@ -1,12 +1,17 @@
 /* Action buttons. Each opens a dialog that describes the action before it is confirmed. */
 
+const scheduleOf = (overview) => overview.cluster.scheduled_switchover;
+
 function showButtons(overview) {
   if (isObserver()) return;
   const leader = leaderOf(overview);
   const ownName = overview.name;
   const change = leader ? "switchover" : "failover";
+  const schedule = scheduleOf(overview);
+  setText($("schedule"), schedule ? `Scheduled: a switchover ${describeSchedule(schedule)}.` : "");
   buttons($("cluster-buttons"), overview, [
     [change, leader ? "Switchover…" : "Failover…", () => changeLeader(overview, change, leader?.name)],
+    ...(schedule ? [["cancel_switchover", "Cancel scheduled switchover…", () => cancelSchedule(overview)]] : []),
     overview.cluster.pause
       ? ["pause", "Resume", () => confirmAction("Resume", "Automatic failover is enabled again.", () => patch(overview, { pause: null }))]
       : ["pause", "Pause…", () => confirmAction("Pause", "Until you resume, there is no automatic failover.", () => patch(overview, { pause: true }))],
@@ -15,9 +20,9 @@ function showButtons(overview) {
   // A primary can still be running although no leader is known.
   const role = leader?.name === ownName ? "leader" : overview.own.role === "primary" ? "primary" : null;
   buttons($("own-buttons"), overview, [
-    ["restart", `Restart ${ownName}…`, () => confirmAction(`Restart ${ownName}`, `PostgreSQL on ${ownName} is restarted${role ? `. It is the ${role}: all clients lose their connections` : ""}.`, () => sendIfLeaderIsUnchanged(overview, "/restart", {}))],
+    ["restart", `Restart ${ownName}…`, () => confirmAction(`Restart ${ownName}`, `PostgreSQL on ${ownName} is restarted${role ? `. It is the ${role}: all clients lose their connections` : ""}.`, () => sendIfUnchanged(overview, "POST", "/restart", {}))],
     ...(leader && leader.name !== ownName
-      ? [["reinitialize", `Reinitialize ${ownName}…`, () => confirmAction(`Reinitialize ${ownName}`, `The data directory of ${ownName} is deleted and cloned again.`, () => sendIfLeaderIsUnchanged(overview, "/reinitialize", {}))]]
+      ? [["reinitialize", `Reinitialize ${ownName}…`, () => confirmAction(`Reinitialize ${ownName}`, `The data directory of ${ownName} is deleted and cloned again.`, () => sendIfUnchanged(overview, "POST", "/reinitialize", {}))]]
       : []),
   ]);
 }
@@ -38,21 +43,33 @@ function buttons(element, overview, actions) {
   setText(note, distinct.length ? `Disabled because ${distinct.join(", and ")}.` : "");
 }
 
-/* Send a request for the member and cluster of `overview`. The page's address may lead to another one, which rejects it. */
-function send(overview, method, path, body) {
+/* Return the options of a request for the member and cluster of `overview`. The page's address may lead to another one, which rejects it. */
+function addressed(overview, method, body) {
   const recipient = { "Regnal-Cluster": encodeURIComponent(clusterName(overview)), "Regnal-Member": encodeURIComponent(overview.name) };
-  return request(path, { method, body: JSON.stringify(body), headers: { "Content-Type": "application/json", ...recipient } });
+  return { method, body: JSON.stringify(body), headers: { "Content-Type": "application/json", ...recipient } };
 }
-const patch = (overview, body) => send(overview, "PATCH", "/config", body);
+const patch = (overview, body) => request("/config", addressed(overview, "PATCH", body));
 
-/* A dialog describes its action for the leader of `overview`, and can stay open during an election. */
-async function sendIfLeaderIsUnchanged(overview, path, body) {
+/* A dialog describes its action for the state in `overview`, and can stay open while that changes. */
+async function sendIfUnchanged(overview, method, path, body) {
   const current = await fetchDocument("/overview").catch(() => null);
   if (!current) return new Response("Could not check the current leader. Nothing was changed.", { status: 503 });
-  const leader = leaderOf(current)?.name;
-  if (leader === leaderOf(overview)?.name) return send(overview, "POST", path, body);
-  const change = leader ? `${leader} has become the leader` : "the leader is no longer known";
+  const replacesSchedule = ["/switchover", "/failover"].includes(path);
+  const change = describeLeaderChange(overview, current) ?? (replacesSchedule ? describeScheduleChange(overview, current) : null);
+  if (!change) return request(path, addressed(overview, method, body));
   return new Response(`since this dialog was opened, ${change}. Nothing was changed.`, { status: 409 });
+}
+
+function describeLeaderChange(before, current) {
+  const leader = leaderOf(current)?.name;
+  if (leader === leaderOf(before)?.name) return null;
+  return leader ? `${leader} has become the leader` : "the leader is no longer known";
+}
+
+function describeScheduleChange(before, current) {
+  const schedule = scheduleOf(current);
+  if (JSON.stringify(schedule) === JSON.stringify(scheduleOf(before))) return null;
+  return schedule ? `a switchover ${describeSchedule(schedule)} has been scheduled` : "the scheduled switchover has been removed";
 }
 
 let pendingAction = null; // the action that the dialog runs on confirmation
@@ -63,6 +80,7 @@ function confirmAction(title, text, handler, choices = []) {
   setText($("action-title"), title);
   setText($("action-text"), text);
   setText($("action-result"), "");
+  $("action-notice").hidden = true;
   $("action-choices").hidden = choices.length === 0;
   setChildren($("action-choices"), [$("action-choices").firstElementChild, ...choices]);
   $("action-go").textContent = title;
@@ -97,6 +115,7 @@ $("action-go").addEventListener("click", async () => {
   }
   setText($("action-result"), response.ok ? text || "Done." : response.status >= 500 ? text || `Status ${response.status}` : `Refused: ${text}`);
   $("action-go").hidden = true;
+  $("action-notice").hidden = true;
   poll();
 });
 
@@ -129,69 +148,59 @@ async function changeLeader(overview, action, leader) {
     ? `${leader} is demoted, and its clients lose their connections.`
     : "There is no leader. Transactions that the new leader has not received are lost.";
   confirmAction(title, eligible.length || action === "failover" ? text : "No eligible member was found:", () => {
-    const candidate = document.querySelector("input[name=candidate]:checked")?.value;
-    return sendIfLeaderIsUnchanged(overview, `/${action}`, leader ? { leader, candidate } : { candidate });
+    const candidate = chosenCandidate();
+    return sendIfUnchanged(overview, "POST", `/${action}`, leader ? { leader, candidate } : { candidate });
   }, choices);
-  $("action-go").disabled = !best;
-  for (const label of choices) label.addEventListener("change", () => {
-    if (!$("action-result").textContent) $("action-go").disabled = false;
-  });
+  showScheduleNotice(overview);
+  const showChoice = () => {
+    if ($("action-result").textContent) return;
+    $("action-go").disabled = !chosenCandidate();
+    setText($("action-go"), chosenCandidate() ? `${title} to ${chosenCandidate()}` : title);
+  };
+  showChoice();
+  for (const label of choices) label.addEventListener("change", showChoice);
+}
+
+const chosenCandidate = () => document.querySelector("input[name=candidate]:checked")?.value;
+
+/* The DCS stores one request for a change of the leader, so a new one replaces the scheduled one. */
+function showScheduleNotice(overview) {
+  const schedule = scheduleOf(overview);
+  if (!schedule) return;
+  const [text, button] = $("action-notice").children;
+  setText(text, `A switchover ${describeSchedule(schedule)} is scheduled. Changing the leader now cancels it.`);
+  button.onclick = () => cancelSchedule(overview);
+  $("action-notice").hidden = false;
+}
+
+/* Enter would submit the form with its first button, which closes the dialog. It selects the candidate and moves on to the confirmation. */
+$("action").addEventListener("keydown", (event) => {
+  if (event.key !== "Enter") return;
+  const isCandidate = event.target.name === "candidate";
+  if (isCandidate || event.repeat) event.preventDefault(); // a key that is held down must not also confirm
+  if (!isCandidate) return;
+  event.target.click();
+  $("action-go").focus();
+});
+
+function cancelSchedule(overview) {
+  const text = `The switchover ${describeSchedule(scheduleOf(overview))} does not take place.`;
+  confirmAction("Cancel scheduled switchover", text, () => sendIfUnchanged(overview, "DELETE", "/switchover", {}));
+  $("action-cancel").textContent = "Close";
 }
 
 async function acknowledge(names) {
-  const response = await send(state.overview, "POST", "/incidents", { acknowledge: names });
-  if (response.status === 401) signIn(() => acknowledge(names));
-  setText($("acknowledge-result"), response.status === 403 ? `Not acknowledged: ${await response.text()}. Use regnalctl ack on a member's host.` : "");
+  setText($("acknowledge-result"), "");
+  const reply = await fetchReply("/incidents", addressed(state.overview, "POST", { acknowledge: names }));
+  if (reply?.status === 401) signIn(() => acknowledge(names));
+  else if (reply?.status !== 200) setText($("acknowledge-result"), describeFailedAcknowledgment(reply));
   poll();
 }
 
-/* Signing in. */
-
-let afterSignIn = null;
-
-function signIn(then = null) {
-  afterSignIn = then;
-  if (BASE) setText($("account-text"), "Use the account that regnalctl ui printed when it started.");
-  setText($("account-result"), "");
-  $("account").showModal();
+function describeFailedAcknowledgment(reply) {
+  const doubt = "The incident may or may not have been acknowledged";
+  if (!reply) return `No response from ${state.overview.name}. ${doubt}.`;
+  if (reply.status >= 500) return `${doubt}: ${reply.text}`;
+  if (reply.status === 404) return `Not acknowledged: ${state.overview.name} does not know the incident.`;
+  return `Not acknowledged: ${reply.text}${reply.status === 403 ? ". Use regnalctl ack on a member's host." : ""}`;
 }
-
-$("sign-in").addEventListener("click", () => signIn());
-$("account").addEventListener("keydown", (event) => {
-  if (event.key === "Enter" && event.target.tagName === "INPUT") {
-    event.preventDefault();
-    $("account-go").click();
-  }
-});
-$("account-go").addEventListener("click", async () => {
-  const bytes = new TextEncoder().encode(`${$("username").value}:${$("password").value}`);
-  state.credentials = `Basic ${btoa(String.fromCharCode(...bytes))}`;
-  state.authorized = true;
-  if ((await fetchCandidates()) === null && !state.authorized) {
-    state.credentials = null;
-    setText($("account-result"), "The user name or password is incorrect.");
-    return;
-  }
-  $("password").value = "";
-  $("account").close();
-  showSignIn();
-  if (mayReadProtected()) follow();
-  if (afterSignIn) afterSignIn();
-});
-
-/* Poll only while the page is visible. */
-async function tick() {
-  if (document.hidden) return;
-  await poll();
-  if (Date.now() - state.probedAt > PROBE_INTERVAL) probe();
-  if (!mayReadProtected()) return;
-  follow();
-  if (state.overview && !isObserver() && Date.now() - state.slotsAskedAt > SLOTS_INTERVAL) {
-    state.slotsAskedAt = Date.now();
-    fetchCandidates();
-  }
-}
-
-document.addEventListener("visibilitychange", tick);
-setInterval(tick, POLL_INTERVAL);
-tick();

@@ -3,6 +3,8 @@
 const PROBE_INTERVAL = 5000;  // milliseconds between probes of all members
 const PROBE_LIFETIME = 20000; // milliseconds for which the result of a probe counts
 const SLOTS_INTERVAL = 10000; // milliseconds between requests for the replication slots
+const PASS_INTERVAL = 10000;  // milliseconds between renewals of the cookie for reports, which a restart invalidates
+const REPLY_TIMEOUT = 10000;  // milliseconds for which a sign-in or an acknowledgment waits for the response
 const OVERVIEW_INCIDENTS = 10;
 const MAX_EVENTS = 12;
 const OPENING_MINUTES = 60; // the longest period that the chart shows until the user chooses one
@@ -14,7 +16,7 @@ const BASE = location.pathname.match(/^\/clusters\/[^/]+/)?.[0] ?? "";
 const ownAddress = (path) => location.origin + (location.pathname.match(/^(.*?)\/+ui\/*$/)?.[1] ?? BASE) + path;
 
 const state = {
-  credentials: null, authorized: true, forbidden: false, streaming: false, overview: null, at: 0, clockOffset: 0,
+  credentials: null, passAskedAt: 0, authorized: true, forbidden: false, streaming: false, overview: null, at: 0, clockOffset: 0,
   forecast: null, probeResults: new Map(), probedAt: 0, slots: null, slotsAskedAt: 0, trends: null, minutes: null,
 };
 
@@ -25,18 +27,30 @@ const isObserver = () => Boolean(state.overview?.observes);
 const serverTime = () => Date.now() / 1000 + state.clockOffset;
 
 async function request(path, options = {}) {
-  // With this header, status 401 does not open the browser's login prompt. The page has its own dialog.
-  const headers = { ...options.headers, "X-Requested-With": "regnal-console" };
-  if (state.credentials) headers.Authorization = state.credentials;
+  const { credentials } = state;
+  // With the last header, status 401 does not open the browser's login prompt. The page has its own dialog.
+  const headers = { ...(credentials && { Authorization: credentials }), ...options.headers, "X-Requested-With": "regnal-console" };
   const response = await fetch(ownAddress(path), { ...options, headers, cache: "no-store" });
-  if (response.status === 401) state.authorized = false;
+  if (response.status === 401 && credentials === state.credentials) {
+    state.authorized = false;
+    showSignIn();
+  }
   if (response.status === 403) state.forbidden = true;
   return response;
 }
 
+/* Return the status and the text of the response, or null if none arrives in time. */
+async function fetchReply(path, options) {
+  try {
+    const response = await request(path, { ...options, signal: AbortSignal.timeout(REPLY_TIMEOUT) });
+    return { status: response.status, text: (await response.text()) || `status ${response.status}` };
+  } catch (error) {
+    return null;
+  }
+}
+
 async function fetchDocument(path) {
   const response = await request(path, { signal: AbortSignal.timeout(STALE_AFTER) });
-  if (response.status === 401) showSignIn();
   if (!response.ok) throw new Error(`status ${response.status}`);
   return response.json();
 }
@@ -121,7 +135,6 @@ async function follow() {
   state.streaming = true;
   try {
     const response = await request("/events");
-    if (response.status === 401) showSignIn();
     if (!response.ok) return;
     const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
     let rest = "";

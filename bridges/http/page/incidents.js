@@ -37,10 +37,11 @@ function describeLoss({ loss, cause, what, member, leader }) {
   return bytes ? [`${entry(BOUNDS, certainty) ?? ""}${size(bytes)} of WAL`, null, "bad-word"] : ["unknown", null, "muted"];
 }
 
-/* Return the URL of an incident's report, or null if no member can explain the incident. */
+/* Return the URL of an incident's report, or null if no member can explain the incident.
+   A member reads the journals of all, so its page needs no access to another member. */
 function reportAddress(incident) {
   const path = `/explain?${new URLSearchParams({ incident: incident.name, format: "html" })}`;
-  if (!BASE && (incident.known_to?.includes(state.overview.name) ?? true)) return ownAddress(path);
+  if (!BASE) return ownAddress(path);
   const member = state.overview.cluster.members.find((one) => incident.known_to?.includes(one.name));
   return member ? memberAddress(member, path) : null;
 }

@@ -113,13 +113,15 @@ function reachabilityCell(name) {
 function notes(member, overview) {
   const items = [];
   const planned = isLeader(member) && overview.cluster.scheduled_switchover;
-  if (planned) items.push(`switches over${planned.to ? ` to ${planned.to}` : ""} at ${formatTime(planned.at)}`);
+  if (planned) items.push(`switches over ${describeSchedule(planned)}`);
   if (member.pending_restart) items.push("pending restart");
   if (member.scheduled_restart?.schedule) items.push(`restarts at ${formatTime(member.scheduled_restart.schedule)}`);
   for (const [name, value] of Object.entries(member.tags ?? {}).filter(isSetTag)) items.push(`${name}: ${typeof value === "string" ? value : JSON.stringify(value)}`);
   for (const [slot, reason] of Object.entries(member.slots_at_risk ?? {})) items.push(`slot ${slot}: ${reason}`);
   return items.join("; ");
 }
+
+const describeSchedule = ({ to, at }) => `${to ? `to ${to} ` : ""}at ${formatTime(at)}`;
 
 /* A tag can also be written as a string, such as "False" or "1". */
 const isSetTag = ([name, value]) => ![null, ""].includes(value) && !(Object.hasOwn(DEFAULT_TAGS, name) && String(value).toLowerCase() === String(DEFAULT_TAGS[name]));
@@ -164,8 +166,4 @@ function showEvent(event) {
   $("events").prepend(line);
   while ($("events").children.length > MAX_EVENTS) $("events").lastChild.remove();
   poll();
-}
-
-function showSignIn() {
-  $("sign-in").hidden = state.credentials !== null && state.authorized;
 }

@@ -5,6 +5,8 @@ import json
 import time
 from collections.abc import Iterator
 
+from selenium.webdriver import Keys
+
 from regnal.actors.rest.cluster import cluster_document
 from regnal.bridges.http.options import RestOptions
 from tests.actors.builders import settings
@@ -23,6 +25,7 @@ from tests.regnal.console.clusters import (
     standby,
     sync_key,
 )
+from tests.servers.chromium import Browser
 
 HOSTILE = "<img src=x onerror=alert(1)>"
 
@@ -47,6 +50,23 @@ def serving_cluster(
             )
         )
         yield api
+
+
+def submit_password(browser: Browser, username: str, password: str) -> None:
+    """Fill in the dialog for signing in, and press Enter."""
+    browser.wait("the dialog", lambda: browser.is_shown("#account"))
+    for name, value in (("username", username), ("password", password)):
+        browser.run("$(arguments[0]).value = ''", name)
+        browser.focus(f"#{name}")
+        browser.press(value)
+    browser.press(Keys.ENTER)
+
+
+def sign_in(browser: Browser, username: str, password: str) -> None:
+    browser.wait("the button to sign in", lambda: browser.is_shown("#sign-in"))
+    browser.click("#sign-in")
+    submit_password(browser, username, password)
+    browser.wait("the sign-in", lambda: not browser.is_shown("#account"))
 
 
 def large_cluster() -> FixedCluster:

@@ -9,13 +9,16 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from selenium.webdriver import Keys
 
+from regnal.bridges.http.explain_endpoint import ExplainResult
 from regnal.bridges.http.options import RestOptions
 from regnal.messages.cluster import ClusterView, LeaderStatus, SlotPosition
 from regnal.messages.requests import (
     CandidatesAsked,
     ConfigPatchRequested,
     RequestAnswered,
+    SwitchoverCancelRequested,
     SwitchoverRequested,
 )
 from regnal.messages.status import PublishIncidents
@@ -28,7 +31,7 @@ from tests.bridges.http.api_harness import (
     respond_with,
     serving,
 )
-from tests.bridges.http.console_page import HOSTILE
+from tests.bridges.http.console_page import HOSTILE, sign_in, submit_password
 from tests.bridges.http.test_requests import WITH_PASSWORD
 from tests.regnal.console.clusters import (
     LSN,
@@ -38,8 +41,21 @@ from tests.regnal.console.clusters import (
     standby,
 )
 from tests.servers.chromium import Browser, browser_skip_reason, chromium
+from tests.servers.tcp_proxy import TcpProxy
 
 SWITCHOVER = {"leader": "pg1"}
+SCHEDULE = {"at": "2999-01-01T12:00:00+00:00", "from": "pg1", "to": "pg2"}
+INCIDENT = {
+    "name": "reign-7",
+    "began": "2026-12-23T03:00:00+00:00",
+    "settled": "2026-12-23T03:00:09+00:00",
+    "weight": "outage",
+    "includes": [],
+    "text": "pg1 holds the leader key",
+    "sentence": None,
+    "open": True,
+}
+REPORT = ExplainResult(200, b"<h1>The report</h1>")
 
 needs_a_browser = [
     pytest.mark.server,
@@ -109,7 +125,12 @@ def serving_page(
 ) -> AbstractContextManager[RunningApi]:
     """Serve the page of a cluster in which pg3 does not respond."""
     cluster = FixedCluster(view, unresponsive={"pg3"})
-    return serving(options, responder=responder, console=cluster.console)
+    return serving(
+        options,
+        responder=responder,
+        console=cluster.console,
+        explain=lambda query, canceled: REPORT,
+    )
 
 
 def publish_cluster(api: RunningApi, **fields: Any) -> None:
@@ -184,7 +205,7 @@ class TestInABrowser:
             assert "3.0 MiB" in members
             assert HOSTILE in members
             assert browser.count("#members img") == 0
-            assert "pg3: has changed settings" in browser.text("#verdict")
+            assert "changed settings" in browser.text("#verdict")
             browser.wait("the slots", lambda: "cdc" in browser.text("#slots"))
             origin_url = f"http://127.0.0.1:{api.port}/"
             urls = [one for one in browser.requests() if one.startswith("http")]
@@ -243,9 +264,10 @@ class TestInABrowser:
     def test_scheduled_switchover_is_a_note_on_the_leader(
         self, browser: Browser
     ) -> None:
-        planned = {"at": "2999-01-01T12:00:00+00:00", "from": "pg1", "to": "pg2"}
         with serving_page() as api:
-            publish_cluster(api, cluster=cluster_document(scheduled_switchover=planned))
+            publish_cluster(
+                api, cluster=cluster_document(scheduled_switchover=SCHEDULE)
+            )
             open_page(browser, api)
             assert "switches over to pg2 at 2999" in browser.text("#members tbody tr")
 
@@ -329,11 +351,7 @@ class TestInABrowser:
             browser.wait("the sign-in link", lambda: browser.is_shown("#sign-in"))
             browser.click("#cluster-buttons button:last-child")
             browser.click("#action-go")
-            browser.wait("the credentials dialog", lambda: browser.is_shown("#account"))
-            for name, value in (("username", "admin"), ("password", "se:cret")):
-                browser.focus(f"#{name}")
-                browser.press(value)
-            browser.click("#account-go")
+            submit_password(browser, "admin", "se:cret")
             browser.wait(
                 "the sign-in to complete", lambda: not browser.is_shown("#account")
             )
@@ -394,19 +412,112 @@ class TestInABrowser:
             assert f"http://127.0.0.1:{api.port}/db/pg1/overview" in browser.requests()
 
     def test_incident_links_to_its_timeline(self, browser: Browser) -> None:
-        incident = {
-            "name": "reign-7",
-            "began": "2026-12-23T03:00:00+00:00",
-            "text": "pg1 holds the leader key",
-            "sentence": None,
-            "open": True,
-        }
         with serving_page() as api:
             publish_cluster(api)
-            api.daemon.perform(PublishIncidents(document=json.dumps([incident])))
+            api.daemon.perform(PublishIncidents(document=json.dumps([INCIDENT])))
             open_page(browser, api)
             link = browser.run("return document.querySelector('#incidents a').href")
             assert link.endswith("/explain?incident=reign-7&format=html")
+
+    def test_report_opens_without_a_second_password(self, browser: Browser) -> None:
+        with serving_page(WITH_PASSWORD) as api:
+            publish_cluster(api)
+            api.daemon.perform(PublishIncidents(document=json.dumps([INCIDENT])))
+            open_page(browser, api)
+            sign_in(browser, "admin", "se:cret")
+            with browser.following("#incidents a"):
+                browser.wait("the report", lambda: browser.count("h1"))
+                assert browser.text("h1") == "The report"
+
+            # The page renews a cookie that a restart has invalidated.
+            browser.command("Network.clearBrowserCookies")
+            browser.run("state.passAskedAt = 0; return tick()")
+            browser.wait("the cookie", browser.driver.get_cookies)
+
+    def test_password_is_accepted_only_after_the_member_has_checked_it(
+        self, browser: Browser
+    ) -> None:
+        with serving_page(WITH_PASSWORD) as api:
+            publish_cluster(api)
+            with TcpProxy(api.port) as network:
+                browser.open(f"http://{network.host}/ui")
+                browser.wait("the button", lambda: browser.is_shown("#sign-in"))
+                browser.click("#sign-in")
+                submit_password(browser, "admin", "wrong")
+                wait_for_text(browser, "#account-result", "password is incorrect")
+                network.muted = "/access"
+                submit_password(browser, "admin", "wrong")
+                assert browser.run("return state.credentials") is None
+            wait_for_text(browser, "#account-result", "Could not check the password")
+            assert browser.is_shown("#account")
+            assert browser.run("return state.credentials") is None
+
+    def test_acknowledgment_that_fails_is_reported(self, browser: Browser) -> None:
+        with serving_page(responder=respond_with(404, "{}")) as api:
+            publish_cluster(api)
+            api.daemon.perform(PublishIncidents(document=json.dumps([INCIDENT])))
+            open_page(browser, api)
+            browser.click("#incidents button")
+            wait_for_text(browser, "#acknowledge-result", "pg1 does not know")
+        browser.click("#incidents button")
+        wait_for_text(browser, "#acknowledge-result", "No response from pg1")
+
+    def test_enter_on_a_candidate_leads_to_the_confirmation(
+        self, browser: Browser
+    ) -> None:
+        with serving_page() as api:
+            publish_cluster(api)
+            open_page(browser, api)
+            open_switchover(browser)
+            browser.focus("#action input[value=pg2]")
+            browser.press(Keys.ENTER)
+            assert browser.is_shown("#action")
+            assert browser.text("#action :focus") == "Switch over to pg2"
+            assert browser.text("#action-result") == ""
+            browser.press(Keys.ENTER)
+            assert next_message_of(api, SwitchoverRequested).candidate == "pg2"
+
+    @pytest.mark.parametrize("place", ["#action-notice", "#cluster-buttons"])
+    def test_scheduled_switchover_is_announced_and_can_be_canceled(
+        self, browser: Browser, place: str
+    ) -> None:
+        with serving_page() as api:
+            publish_cluster(
+                api, cluster=cluster_document(scheduled_switchover=SCHEDULE)
+            )
+            open_page(browser, api)
+            open_switchover(browser)
+            assert browser.is_shown("#action-notice")
+            assert "to pg2 at 2999" in browser.text("#action-notice")
+            browser.click(f"{place} button:nth-child(2)")
+            assert browser.text("#action-go") == "Cancel scheduled switchover"
+            assert not browser.is_shown("#action-notice")
+            browser.click("#action-go")
+            assert next_message_of(api, SwitchoverCancelRequested)
+
+    def test_switchover_does_not_replace_one_that_its_dialog_did_not_announce(
+        self, browser: Browser
+    ) -> None:
+        with serving_page() as api:
+            publish_cluster(api)
+            open_page(browser, api)
+            open_switchover(browser)
+            assert not browser.is_shown("#action-notice")
+            publish_cluster(
+                api, cluster=cluster_document(scheduled_switchover=SCHEDULE)
+            )
+            browser.click("#action-go")
+            wait_for_text(browser, "#action-result", "has been scheduled")
+            assert not any(one.endswith("/switchover") for one in browser.requests())
+
+
+def open_switchover(browser: Browser) -> None:
+    browser.click("#cluster-buttons button")
+    browser.wait("the candidates", lambda: browser.count("#action input"))
+
+
+def wait_for_text(browser: Browser, selector: str, text: str) -> None:
+    browser.wait(repr(text), lambda: text in browser.text(selector))
 
 
 def dialog_text(browser: Browser) -> str:
