@@ -76,6 +76,7 @@ class HttpBridge:
         503. `view` is a fast function that returns the last snapshot of the DCS.
         """
         self._emitter = emitter
+        self._console = console
         self._sender = MessageSender(emitter.emit)
         self._reader = JournalReader(journal) if journal else None
         self._explainer = ExplainEndpoint(explain) if explain else None
@@ -189,6 +190,8 @@ class HttpBridge:
                 self._service.publish(snapshot)
             case PublishIncidents(document=document):
                 self._service.publish_incidents(document)
+                if self._console is not None:
+                    self._server.submit(self._console.share_incidents(document))
             case RequestAnswered():
                 self._server.call(self._service.deliver_response, message)
             case ProbePeers() | AskFailsafe():

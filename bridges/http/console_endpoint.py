@@ -32,12 +32,16 @@ class ConsoleSource(Protocol):
 
     def details(self, own_incidents: JsonText | None = None) -> Mapping[str, Any]:
         """Return the fields of `GET /overview` that concern the whole cluster. A member
-        passes the body of its `GET /incidents`.
+        passes the body of its `GET /incidents`. This can start a read of the DCS.
         """
         ...
 
     async def refresh_incidents(self) -> None:
         """Query the other members for their incidents, unless that was done recently."""
+        ...
+
+    async def share_incidents(self, own_incidents: JsonText) -> None:
+        """Make all members' consoles retrieve any news in the body of `GET /incidents`."""
         ...
 
     def measurements(self) -> Sequence[Measurement]:

@@ -11,7 +11,7 @@ import resource
 import socket
 import ssl
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from typing import Any
 
 from regnal.bridges.http.http1 import Application, HttpConnection
@@ -124,6 +124,10 @@ class HttpServer:
         running.
         """
         self._thread.call(callback, *arguments)
+
+    def submit(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        """Start a coroutine in the server thread, unless that is not running."""
+        self._thread.submit(coroutine)
 
     # The implementation of `http1.Registry`.
 

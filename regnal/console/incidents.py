@@ -1,7 +1,13 @@
-"""The incidents of all members, as the console lists them."""
+"""The incidents of all members, as the console lists them.
+
+Only one member stores an incident's diagnosis, and an acknowledgment may have reached only one.
+The last list of each member is therefore kept while that member does not respond. A member with
+news makes the others retrieve it, because nobody may open their pages until it has stopped.
+"""
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
 from regnal.bridges.http.get_handlers import OVERVIEW_INCIDENTS
@@ -19,7 +25,12 @@ from regnal.console.incident_lists import (
 from regnal.console.survey import Fetch
 from regnal.console.trends import BUCKET, BUCKET_COUNT
 from regnal.messages.base import JsonText, MemberName
-from regnal.messages.cluster import MemberView
+from regnal.messages.cluster import ClusterView, MemberView
+from regnal.messages.settings import Settings
+from regnal.verdict.members import absent_members
+
+MAXIMUM_KEPT_LISTS = 20
+"""The number of unresponsive members whose lists are kept, since names may never return."""
 
 
 class MemberIncidents:
@@ -32,7 +43,12 @@ class MemberIncidents:
 
         self._fetch = fetch
         self._fetched: dict[MemberName, list[ServedIncident]] = {}
+        self._kept: dict[MemberName, list[ServedIncident]] = {}
+        """The last lists of the members that no longer respond, the oldest first."""
+
         self._own: dict[MemberName, JsonText] = {}
+        self._system_identifier: str | None = None
+        self._shared: set[tuple[object, ...]] = set()
 
     def set_own(self, member: MemberName, document: JsonText) -> None:
         """Store the list of the member that serves the page."""
@@ -40,26 +56,52 @@ class MemberIncidents:
             self._own = {member: document}
             self._merge()
 
-    async def refresh(self, members: Sequence[MemberView]) -> None:
-        """Query those of the members that run Regnal."""
-        queried = [one for one in members if one.runs_regnal]
+    async def refresh(
+        self, view: ClusterView, settings: Settings, own_name: MemberName
+    ) -> None:
+        """Query the other members that run Regnal."""
+        queried = _other_regnal_members(view, own_name)
         results = await asyncio.gather(*map(self._query, queried))
+        # The names of incidents recur in a new cluster.
+        is_same_cluster = view.initialize == self._system_identifier
+        self._system_identifier = view.initialize
+        earlier = self._kept | self._fetched if is_same_cluster else {}
         self._fetched = {
             one.name: found
             for one, found in zip(queried, results, strict=True)
             if found is not None
         }
+        lost = [name for name in earlier if name not in self._fetched]
+        self._kept = {
+            name: _keep(earlier[name], is_retired=name in settings.retired_members)
+            for name in lost[-MAXIMUM_KEPT_LISTS:]
+        }
         self._merge()
-        self.unknown = None
-        if missing := [one.name for one in queried if one.name not in self._fetched]:
-            self.unknown = f"Could not retrieve the incidents of {', '.join(missing)}."
-        elif not queried and not self._own:
-            self.unknown = "Patroni records promotions, but no incidents."
+        self.unknown = self._describe_gaps(view, settings, own_name)
+
+    def note_news(self, own: JsonText) -> bool:
+        """Return True if the own list's settled incidents, diagnoses or acknowledgments have
+        changed since the last call.
+        """
+        before = self._shared
+        self._shared = {
+            (one["name"], one.get("sentence"), one.get("acknowledged"))
+            for one in parse_incidents(own)
+            if one.get("settled")
+        }
+        return self._shared != before
+
+    async def announce(self, view: ClusterView, own_name: MemberName) -> None:
+        """Make the other members refresh their lists, as an open page would."""
+        await asyncio.gather(*map(self._prompt, _other_regnal_members(view, own_name)))
 
     def rows(self) -> list[ServedIncident]:
         """Return the newest rows of `regnalctl incidents --all`, and all that the chart covers."""
         since = datetime.now(UTC) - timedelta(seconds=BUCKET * BUCKET_COUNT)
-        witnesses = {one["name"]: one["known_to"] for one in self.merged}
+        witnesses = {
+            one["name"]: [name for name in one["known_to"] if name not in self._kept]
+            for one in self.merged
+        }
         return [
             {
                 **one,
@@ -75,10 +117,43 @@ class MemberIncidents:
 
     def _merge(self) -> None:
         own = {name: parse_incidents(body) for name, body in self._own.items()}
-        self.merged = merge_incidents(self._fetched | own)
+        self.merged = merge_incidents(self._kept | self._fetched | own)
+
+    def _describe_gaps(
+        self, view: ClusterView, settings: Settings, own_name: MemberName
+    ) -> str | None:
+        others = _other_regnal_members(view, own_name)
+        if view.members and not others and not self._own:
+            return "Patroni records promotions, but no incidents."
+        expected = {one.name for one in (*others, *absent_members(view, settings))}
+        missing = sorted(expected - {*self._fetched, own_name})
+        if not view.members:
+            gap = "Could not retrieve the incidents, because no member is registered."
+        elif missing:
+            gap = f"Could not retrieve the incidents of {', '.join(missing)}."
+        else:
+            return None
+        is_kept = any(self._kept.get(name) for name in missing)
+        return f"{gap} The last known ones are shown." if is_kept else gap
+
+    async def _prompt(self, member: MemberView) -> None:
+        with suppress(MemberRequestFailed):
+            await self._fetch(member, "overview")
 
     async def _query(self, member: MemberView) -> list[ServedIncident] | None:
         try:
             return parse_incidents(await self._fetch(member, "incidents"))
         except MemberRequestFailed, IncidentsUnsupported:
             return None
+
+
+def _other_regnal_members(view: ClusterView, own_name: MemberName) -> list[MemberView]:
+    return [one for one in view.members if one.runs_regnal and one.name != own_name]
+
+
+def _keep(
+    incidents: Sequence[ServedIncident], *, is_retired: bool
+) -> list[ServedIncident]:
+    """Return the records that stay true without their member. It cannot settle one any more."""
+    closed = {"open": False, "bars_leadership": None} if is_retired else {}
+    return [{**one, **closed} for one in incidents if one.get("settled")]

@@ -15,18 +15,19 @@ from regnal.actors.shared.upstreams import configured_upstream
 from regnal.bridges.interface import Clock
 from regnal.bridges.metric import Measurement
 from regnal.console.cluster_settings import judged_settings
+from regnal.console.dcs_probe import DCSProbe
 from regnal.console.forecast import forecast_document
 from regnal.console.incidents import MemberIncidents
 from regnal.console.survey import Fetch, Survey, survey_members
 from regnal.console.trends import Trends, TrendSample
 from regnal.console.verdict_outputs import verdict_document, verdict_metrics
 from regnal.messages.base import Instant, JsonText, MemberName, Seconds
-from regnal.messages.cluster import ClusterView
+from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.frozen import replace
 from regnal.messages.settings import Settings
 from regnal.verdict.dcs_outage import MemberReports, judge_without_dcs
 from regnal.verdict.judge import judge_cluster
-from regnal.verdict.model import Observations, Verdict
+from regnal.verdict.model import Finding, Observations, Verdict
 from regnal.verdict.writes import Writes, write_availability
 
 SURVEY_LIFETIME: Seconds = 4.0
@@ -41,6 +42,9 @@ page renews it sooner.
 
 MISSED_CYCLES = 3
 """The number of `loop_wait` cycles without a sample that makes a gap in the trends."""
+
+_MAY_BE_PRIMARY = ("unknown", "primary", "promoting", "checkpointing")
+"""The phases that agree with the key of a running primary. An observer's is always `unknown`."""
 
 
 class _Membership(NamedTuple):
@@ -57,18 +61,22 @@ class _RunningSurvey(NamedTuple):
 
 
 class ClusterConsole:
-    """The trends, incidents and forecast of one cluster. It has no thread of its own."""
+    """The trends, incidents and forecast of one cluster."""
 
     def __init__(
         self,
         facts: Callable[[], Facts],
         fetch: Fetch,
         clock: Clock,
+        *,
         write_blocker: Callable[[], str | None] = lambda: None,
+        read_dcs: Callable[[], object] | None = None,
     ) -> None:
-        """`facts` must be fast and thread-safe. Only its settings, lease, DCS snapshot and
-        DCS reachability are used. `write_blocker` gives `Observations.dcs_write_blocker`.
+        """`facts` must be fast and thread-safe. Only its settings, lease, phase, DCS snapshot
+        and DCS reachability are used. `write_blocker` gives `Observations.dcs_write_blocker`.
+        `read_dcs` raises DCSUnavailable if it fails, and is called only while a page is open.
         """
+        self._probe = DCSProbe(read_dcs, clock) if read_dcs else None
         self._write_blocker = write_blocker
         self._facts = facts
         self._fetch = fetch
@@ -123,15 +131,19 @@ class ClusterConsole:
             self.incidents.set_own(facts.member, own_incidents)
         view = facts.cluster
         members = view.members if view else ()
-        verdict = self._judge(facts)
+        verdict, lacks_dcs = self._judge(facts), self._lacks_dcs(facts)
+        if self._probe is not None:
+            self._probe.start()
         return {
+            # The probe can know this before the rest of the process does.
+            **({"store_answers": False} if lacks_dcs else {}),
             "verdict": verdict_document(verdict),
             "writes": self._writes(facts),
             "upstreams": {
                 one.name: configured_upstream(view, one) for one in members if view
             },
             "problems": verdict.problems,
-            "blocked_actions": _blocked_actions(_current_view(facts)),
+            "blocked_actions": _blocked_actions(None if lacks_dcs else view),
             "cluster_incidents": self.incidents.rows(),
             "incidents_unknown": self.incidents.unknown,
             "lost_members": self._describe_absent(verdict),
@@ -150,12 +162,27 @@ class ClusterConsole:
             return judge_without_dcs(settings, None)
         if self._lacks_dcs(facts):
             return judge_without_dcs(judged_settings(view, settings), self._reports())
+        verdict = self._judge_snapshot(view, settings)
+        if not _has_stepped_down(facts):
+            return verdict
+        doubt = Finding(
+            "LEADER_IN_DOUBT",
+            "critical",
+            facts.member,
+            "has stopped being the primary, which its last snapshot of the DCS does not show",
+            "if this lasts, check its connection to the DCS, and see its log",
+        )
+        return replace(verdict, findings=(doubt, *verdict.findings))
+
+    def _judge_snapshot(self, view: ClusterView, settings: Settings) -> Verdict:
         observed = Observations(time.time(), self._write_blocker())
         return judge_cluster(view, judged_settings(view, settings), observed)
 
     def _lacks_dcs(self, facts: Facts) -> bool:
         settings = facts.settings
         if settings is None or facts.store_lost_at is not None:
+            return True
+        if self._probe is not None and self._probe.is_overdue():
             return True
         return _has_missed_renewal(facts.lease, settings, self._clock())
 
@@ -168,6 +195,8 @@ class ClusterConsole:
 
     def _writes(self, facts: Facts) -> Writes:
         if facts.cluster and facts.settings and not self._lacks_dcs(facts):
+            if _has_stepped_down(facts):
+                return "unknown"
             return write_availability(facts.cluster, facts.settings)
         reports = self._reports()
         return "accepted" if reports and reports.accepts_writes else "unknown"
@@ -194,11 +223,24 @@ class ClusterConsole:
 
     async def refresh_incidents(self) -> None:
         facts, now, last = self._facts(), self._clock(), self._incidents_at
-        if facts.cluster is None or (last is not None and now - last < SURVEY_LIFETIME):
+        view, settings = facts.cluster, facts.settings
+        is_due = last is None or now - last >= SURVEY_LIFETIME
+        if is_due and view is not None and settings is not None:
+            self._incidents_at = now
+            await self.incidents.refresh(view, settings, facts.member)
+
+    async def share_incidents(self, own_incidents: JsonText) -> None:
+        if not self.incidents.note_news(own_incidents):
             return
-        self._incidents_at = now
-        others = [one for one in facts.cluster.members if one.name != facts.member]
-        await self.incidents.refresh(others)
+        # A member that has just refreshed its lists ignores the first announcement.
+        for delay in (0, SURVEY_LIFETIME):
+            await asyncio.sleep(delay)
+            facts = self._facts()
+            if facts.cluster is not None:
+                await asyncio.gather(
+                    self.refresh_incidents(),
+                    self.incidents.announce(facts.cluster, facts.member),
+                )
 
     async def forecast(self) -> dict[str, Any]:
         facts, now = self._facts(), self._clock()
@@ -217,12 +259,12 @@ class ClusterConsole:
             survey = self._survey = _RunningSurvey(_membership(view), now, task)
         # Other clients wait for the same task, so one that disconnects must not cancel it.
         responses = await asyncio.shield(survey.result)
-        verdict = self._judge(replace(facts, store_lost_at=None))
+        verdict = self._judge_snapshot(view, settings)
         document = forecast_document(
             view, judged_settings(view, settings), responses, verdict
         )
         unknown = None
-        if _current_view(self._facts()) is None:
+        if self._lacks_dcs(self._facts()):
             unknown = "the DCS is unreachable, and a failover needs it"
             document = document | {"sites": [], "site_warnings": []}
         elif view.leader is None:
@@ -241,6 +283,15 @@ class ClusterConsole:
             return {"members": [], "slots": {}}
         survey = await survey_members(view, self._fetch)
         return candidates_document(survey.peers, view, settings)
+
+    async def responding_members(self) -> list[MemberView]:
+        """Query the members now, and return those that respond."""
+        view = self._facts().cluster
+        if view is None:
+            return []
+        survey = await survey_members(view, self._fetch)
+        names = {one.name for one in survey.peers if one.answered}
+        return [one for one in view.members if one.name in names]
 
     async def _run_survey(self, view: ClusterView, now: Instant) -> Survey:
         survey = await survey_members(view, self._fetch)
@@ -273,6 +324,15 @@ def _has_missed_renewal(lease: OwnLease, settings: Settings, now: Instant) -> bo
         return False
     renewed_at = lease.until - (lease.ttl or settings.ttl)
     return now > renewed_at + settings.loop_wait + settings.retry_timeout
+
+
+def _has_stepped_down(facts: Facts) -> bool:
+    """Return True if the snapshot has this member as the writable leader, which it no longer is."""
+    view, settings = facts.cluster, facts.settings
+    if view is None or settings is None or view.leader_name != facts.member:
+        return False
+    is_writable = write_availability(view, settings) == "accepted"
+    return is_writable and facts.phase not in _MAY_BE_PRIMARY
 
 
 def _current_view(facts: Facts) -> ClusterView | None:

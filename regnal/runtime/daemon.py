@@ -485,7 +485,10 @@ class Daemon:
                 lambda: self._bus.facts,
                 member_fetcher(lambda: self._client),
                 boot_clock,
-                lambda: self._contacts.write_blocker,
+                write_blocker=lambda: self._contacts.write_blocker,
+                read_dcs=lambda: self._dcs_client.read(
+                    boot_clock() + self._read_timeout.seconds, consistent=True
+                ),
             ),
         )
 

@@ -17,6 +17,7 @@ from typing import Literal
 from regnal.actors.dcs_watcher.read_only import READ_ONLY_WATCHER
 from regnal.actors.routing import RoutingTable
 from regnal.bridges.dcs.interface import DCSReader
+from regnal.bridges.dcs.read_timeout import DEFAULT_RETRY_TIMEOUT
 from regnal.bridges.interface import Bridge
 from regnal.bridges.observer.daemon_watch import DaemonWatch
 from regnal.bridges.observer.dcs_watch import DCSWatch
@@ -101,10 +102,15 @@ class Observer:
             effective, identity, directory, self._journal
         )
         client = ctl_options(effective)
+
+        def read_dcs() -> object:
+            return reader.read(boot_clock() + DEFAULT_RETRY_TIMEOUT, consistent=True)
+
         self._console = ClusterConsole(
             lambda: bus.facts,
             member_fetcher(lambda: client),
             boot_clock,
+            read_dcs=read_dcs if self._view_source == "store" else None,
         )
         self._status_bridges = self._create_status_bridges(effective, directory, listen)
         self._bridges: tuple[Bridge, ...] = (

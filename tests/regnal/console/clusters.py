@@ -19,6 +19,7 @@ from regnal.messages.cluster import (
     Tags,
 )
 from regnal.messages.contacts import DCSServer, DCSServers, UnreachableMember
+from regnal.messages.operations import Phase
 from regnal.messages.settings import Settings
 from tests.actors import builders
 
@@ -92,6 +93,7 @@ class FixedCluster:
 
     has_dcs: bool = True
     lease: OwnLease = field(default_factory=OwnLease)
+    phase: Phase = "unknown"
     dcs_hosts: tuple[str, ...] = ("etcd1", "etcd2", "etcd3")
     """The servers that the leader reports. It reports nothing if this is empty."""
 
@@ -135,6 +137,7 @@ class FixedCluster:
             settings=self.settings,
             cluster=self.keys,
             lease=self.lease,
+            phase=self.phase,
             store_lost_at=None if self.has_dcs else self.now,
         )
 

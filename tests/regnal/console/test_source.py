@@ -12,6 +12,7 @@ from regnal.bridges.metric import render_prometheus
 from regnal.console.cluster_settings import cluster_settings
 from regnal.console.source import SURVEY_LIFETIME
 from regnal.messages.cluster import LeaderStatus, SlotAtRisk, SlotPosition
+from regnal.messages.operations import Phase
 from tests.actors.builders import settings
 from tests.bridges.http.api_harness import primary
 from tests.regnal.console.clusters import (
@@ -73,6 +74,25 @@ def test_leader_that_has_missed_a_renewal_does_not_judge_its_old_snapshot(
     cluster.lease = OwnLease(until=cluster.now - age + 30, ttl=30)
     codes = {one["code"] for one in cluster.console.details()["verdict"]["findings"]}
     assert ("DCS_UNREACHABLE" not in codes) == is_known
+
+
+@pytest.mark.parametrize(
+    ("name", "phase", "is_safe"),
+    [
+        ("pg1", "primary", True),
+        ("pg1", "checkpointing", True),
+        ("pg1", "stopping", False),
+        ("pg1", "standby", False),
+        ("pg2", "standby", True),
+    ],
+)
+def test_leader_that_has_stepped_down_does_not_trust_its_own_key(
+    name: str, phase: Phase, is_safe: bool
+) -> None:
+    view = TRIO.model_copy(update={"config": '{"synchronous_mode": false}'})
+    found = FixedCluster(view, settings(name), phase=phase).console.details()
+    expected = ("safe", "accepted") if is_safe else ("at_risk", "unknown")
+    assert (found["verdict"]["level"], found["writes"]) == expected
 
 
 def test_clients_share_a_survey_until_it_is_old_or_the_leader_changes() -> None:

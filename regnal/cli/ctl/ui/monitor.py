@@ -11,6 +11,7 @@ from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.http.get_handlers import OVERVIEW_INCIDENTS
 from regnal.configuration.problems import ConfigurationError
 from regnal.console.cluster_settings import cluster_settings
+from regnal.console.dcs_probe import DCSProbe
 from regnal.console.incident_lists import ServedIncident
 from regnal.console.source import ClusterConsole
 from regnal.console.survey import Fetch
@@ -35,17 +36,37 @@ class ClusterMonitor:
     def __init__(self, scope: str, dcs: ClusterDCSClient, fetch: Fetch) -> None:
         self.scope = scope
         self.group = dcs.options.group
-        self.facts = Facts(member="")
+        self._facts = Facts(member="")
+        self._probe = DCSProbe(dcs.read, boottime)
         self._write_blocker: str | None = None
         self._alarms_due_at: Instant = 0.0
         self.console = ClusterConsole(
-            lambda: self.facts, fetch, boottime, lambda: self._write_blocker
+            lambda: self.facts,
+            fetch,
+            boottime,
+            write_blocker=lambda: self._write_blocker,
         )
         self._dcs = dcs
         self._read_at: Instant | None = None
         self._error: str | None = None
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="ui-read", daemon=True)
+
+    @property
+    def facts(self) -> Facts:
+        """The last snapshot. The DCS counts as unreachable while a read is overdue."""
+        facts = self._facts
+        is_late = self._probe.is_overdue()
+        return replace(facts, store_lost_at=boottime()) if is_late else facts
+
+    @property
+    def is_missing(self) -> bool:
+        """True if the DCS responds and has no such cluster: it was removed, or never existed."""
+        facts = self.facts
+        view = facts.cluster if facts.store_lost_at is None else None
+        if view is None or view.members or view.leader:
+            return False
+        return view.initialize is None and view.config is None
 
     def start(self) -> None:
         self._thread.start()
@@ -85,11 +106,11 @@ class ClusterMonitor:
         }
 
     def incidents(self) -> list[ServedIncident]:
-        """Return the members' incidents or, if no member runs Regnal, the promotions in
+        """Return the members' incidents or, in a cluster of Patroni, the promotions in
         the `history` key. The newest comes first.
         """
         view = self.facts.cluster
-        if view is None or any(one.runs_regnal for one in view.members):
+        if view is None or _runs_regnal(view):
             return list(self.console.incidents.merged)
         return [
             {
@@ -111,7 +132,7 @@ class ClusterMonitor:
     def _run(self) -> None:
         while not self._stopping.is_set():
             try:
-                self._update(self._dcs.read())
+                self._update(self._probe.read())
             except CommandError as error:
                 self._fail(str(error))
             except Exception as error:  # top level of the thread
@@ -127,9 +148,9 @@ class ClusterMonitor:
             settings = cluster_settings(self.scope, view.config, self.group)
         except ConfigurationError as error:
             # The members also keep their previous settings.
-            settings = self.facts.settings or cluster_settings(self.scope, None)
+            settings = self._facts.settings or cluster_settings(self.scope, None)
             self._error = f"The dynamic configuration is invalid: {error}"
-        self.facts = Facts(member="", settings=settings, cluster=view)
+        self._facts = Facts(member="", settings=settings, cluster=view)
         self._read_at = now = boottime()
         if now >= self._alarms_due_at:
             self._alarms_due_at = now + settings.loop_wait
@@ -137,4 +158,11 @@ class ClusterMonitor:
 
     def _fail(self, error: str) -> None:
         self._error = error
-        self.facts = replace(self.facts, store_lost_at=boottime())
+        self._facts = replace(self._facts, store_lost_at=boottime())
+
+
+def _runs_regnal(view: ClusterView) -> bool:
+    """Return True if a member runs Regnal or, if none is left, the last leader did."""
+    if view.members:
+        return any(one.runs_regnal for one in view.members)
+    return view.status is not None and bool(view.status.roster)

@@ -30,6 +30,17 @@ class Namespace:
         self.error: str | None = None
         """The reason why the list of clusters may be incomplete, or None if it is not."""
 
+    @property
+    def missing(self) -> list[str]:
+        """The clusters that were asked for by name, and that the DCS does not have."""
+        missing = [name for name, one in self.monitors.items() if one.is_missing]
+        return missing if self._scopes else []
+
+    @property
+    def is_complete(self) -> bool:
+        """True if every cluster that the last `refresh` could find has a monitor."""
+        return not self._scopes and self.error is None
+
     def refresh(self) -> None:
         """Start monitoring new clusters, and stop monitoring removed ones."""
         scopes = self._find_scopes()

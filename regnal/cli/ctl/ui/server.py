@@ -32,6 +32,7 @@ from regnal.bridges.schema.addresses import is_loopback
 from regnal.cli.ctl.ui.monitor import ClusterMonitor
 from regnal.cli.ctl.ui.namespace import Namespace
 from regnal.messages.base import Seconds
+from regnal.messages.cluster import MemberView
 from regnal.operations.rest_client import MemberUnreachable, Method, RestClient
 
 logger = logging.getLogger(__name__)
@@ -86,22 +87,31 @@ class ConsoleApplication:
                 return await self._list_clusters()
             case ["clusters", scope, name]:
                 monitor = self._namespace.monitors.get(scope)
-                if monitor is None:
-                    return text(404, "There is no such cluster; / lists the clusters")
+                if monitor is None or monitor.is_missing:
+                    return text(404, self._describe_absence(scope))
                 if is_safe and name not in ("access", "candidates"):
                     return await self._read(monitor, name, query)
                 return await self._act(monitor, name, request)
             case _:
                 return text(404, "Not found; / lists the clusters")
 
+    def _describe_absence(self, scope: str) -> str:
+        namespace = self._namespace
+        if scope in namespace.monitors or namespace.is_complete:
+            return f"The namespace {namespace.name} has no cluster named {scope}"
+        return f"This console shows no cluster named {scope}"
+
     async def _list_clusters(self) -> Response:
-        monitors = list(self._namespace.monitors.values())
+        monitors = [
+            one for one in self._namespace.monitors.values() if not one.is_missing
+        ]
         forecasts = await asyncio.gather(*(one.console.forecast() for one in monitors))
         return json_document(
             {
                 "namespace": self._namespace.name,
                 "now": time.time(),
                 "error": self._namespace.error,
+                "missing": self._namespace.missing,
                 "clusters": [
                     {"overview": self._overview(monitor), "forecast": forecast}
                     for monitor, forecast in zip(monitors, forecasts, strict=True)
@@ -158,13 +168,9 @@ class ConsoleApplication:
             return text(400, f"Bad request: {error}")
         if name == "config" and set(body) != {"pause"}:
             return text(400, "Bad request: only pause can be changed here")
-        view = monitor.facts.cluster
-        member = view and (
-            view.leader_member or view.member(str(body.get("candidate")))
-        )
-        member = member or next(iter(view.members if view else ()), None)
+        member = await _choose_recipient(monitor, body.get("candidate"))
         if member is None:
-            return text(503, "The cluster has no member to send the request to")
+            return text(503, "No member of the cluster responds. Nothing was changed.")
         try:
             response = await asyncio.to_thread(
                 self._members.request,
@@ -183,3 +189,19 @@ class ConsoleApplication:
         # The response to PATCH is the configuration, which can contain secrets.
         is_config = name == "config" and response.status == 200
         return text(response.status, "" if is_config else response.text)
+
+
+async def _choose_recipient(
+    monitor: ClusterMonitor, candidate: object
+) -> MemberView | None:
+    """Return a member that responds, preferably the leader or else the candidate.
+
+    An action is never repeated on another member, because the first may have performed it.
+    """
+    members = await monitor.console.responding_members()
+    leader = monitor.facts.leader
+    return min(
+        members,
+        key=lambda one: (one.name != leader, one.name != candidate),
+        default=None,
+    )

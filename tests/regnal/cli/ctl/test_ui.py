@@ -4,6 +4,7 @@ import base64
 import contextlib
 import http.client
 import json
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -22,11 +23,12 @@ from regnal.cli.ctl.ui.command import serving_console, ui_command
 from regnal.cli.ctl.ui.namespace import Namespace
 from tests.bridges.http.api_harness import ApiResponse, read_response
 from tests.bridges.http.console_page import HOSTILE
-from tests.regnal.cli.ctl.runs import CONFIGURATION, dcs_with
+from tests.regnal.cli.ctl.runs import CONFIGURATION, dcs_with, member_key
 from tests.servers.chromium import browser_skip_reason, chromium
 from tests.servers.fake_member import FakeMember, fake_members
 from tests.servers.memory_dcs import MemoryDCS
-from tests.waiting import TIMEOUT, wait_for
+from tests.servers.ports import free_port
+from tests.waiting import FOREVER, TIMEOUT, wait_for
 
 ACCOUNT = BasicCredentials("regnal", "secret")
 SIGNED_IN = {"Authorization": "Basic " + base64.b64encode(b"regnal:secret").decode()}
@@ -38,7 +40,7 @@ class Console(NamedTuple):
     port: int
     namespace: Namespace
     stores: dict[str, MemoryDCS]
-    leader: FakeMember
+    members: dict[str, FakeMember]
 
     def request(
         self, method: str, path: str, body: Any = None, **headers: str
@@ -54,7 +56,7 @@ class Console(NamedTuple):
 
     @property
     def changes(self) -> list[Any]:
-        return [one for one in self.leader.requests if one.method != "GET"]
+        return [one for one in self.members["n1"].requests if one.method != "GET"]
 
 
 def status(role: str, **xlog: int) -> dict[str, tuple[int, str]]:
@@ -68,7 +70,9 @@ def frequent_reads(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @contextlib.contextmanager
-def running(path: Path, account: BasicCredentials | None = None) -> Iterator[Console]:
+def running(
+    path: Path, account: BasicCredentials | None = None, scopes: tuple[str, ...] = ()
+) -> Iterator[Console]:
     """Serve two Patroni clusters, of which the second is paused."""
     with fake_members("n1", "n2") as members:
         members["n1"].responses |= status("primary", location=LSN)
@@ -85,8 +89,10 @@ def running(path: Path, account: BasicCredentials | None = None) -> Iterator[Con
         stores["demo"].scopes = set(stores)
         (path / "ctl.yml").write_text(yaml.safe_dump(CONFIGURATION))
         invocation = Invocation(str(path / "ctl.yml"), None, False, None)
-        session = CtlSession(invocation, lambda options: stores[options.scope])
-        namespace = Namespace(session, ())
+        session = CtlSession(
+            invocation, lambda options: stores.get(options.scope) or MemoryDCS({})
+        )
+        namespace = Namespace(session, scopes)
         with serving_console(
             session, namespace, HostPort("127.0.0.1", 0), account
         ) as port:
@@ -94,7 +100,7 @@ def running(path: Path, account: BasicCredentials | None = None) -> Iterator[Con
             wait_for(
                 "the first read", lambda: all(one.facts.cluster for one in monitors)
             )
-            yield Console(port, namespace, stores, members["n1"])
+            yield Console(port, namespace, stores, members)
 
 
 def test_the_console_listens_on_loopback_and_is_read_only_by_default() -> None:
@@ -137,6 +143,70 @@ def test_the_leader_is_unknown_while_the_dcs_is_unreachable(tmp_path: Path) -> N
         }
 
 
+def test_the_leader_is_unknown_while_a_read_is_overdue(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with running(tmp_path) as console, contextlib.ExitStack() as cleanup:
+        monkeypatch.setattr("regnal.console.dcs_probe.PATIENCE", 0.2)
+        monkeypatch.setattr("regnal.operations.dcs_client.CALL_TIMEOUT", FOREVER)
+        resumed = threading.Event()
+        cleanup.callback(resumed.set)
+        console.stores["demo"].meanwhile = resumed.wait
+        wait_for("the doubt", lambda: not console.overview("demo")["cluster_is_known"])
+        resumed.set()
+        wait_for("the response", lambda: console.overview("demo")["cluster_is_known"])
+
+
+@pytest.mark.parametrize(
+    ("status", "count"), [({}, 1), ({"roster": [{"name": "n1"}]}, 0)]
+)
+def test_cluster_without_members_is_not_called_patronis(
+    tmp_path: Path, status: dict[str, Any], count: int
+) -> None:
+    with running(tmp_path) as console:
+        dcs = console.stores["demo"]
+        dcs.put("history", '[[2, 9, "", "2026-12-23T03:00:00+00:00", "n1"]]')
+        dcs.put("status", json.dumps({"optime": LSN, **status}))
+        dcs.delete("leader")
+        dcs.delete("members/")
+        monitor = console.namespace.monitors["demo"]
+        wait_for("the read", lambda: not monitor.facts.cluster.members)
+        found = console.overview("demo")
+    assert "Patroni" not in found["incidents_unknown"] + found["software"]
+    assert (found["verdict"]["level"], len(found["incidents"])) == ("down", count)
+
+
+def test_misspelled_or_removed_cluster_is_missing_and_has_no_verdict(
+    tmp_path: Path,
+) -> None:
+    with running(tmp_path, scopes=("demo", "dmeo")) as console:
+        listing = console.request("GET", "/clusters").document
+        assert [one["overview"]["scope"] for one in listing["clusters"]] == ["demo"]
+        assert listing["missing"] == ["dmeo"]
+        console.stores["demo"].delete("")
+        overview = ("GET", "/clusters/demo/overview")
+        wait_for("the removal", lambda: console.request(*overview).status == 404)
+        assert console.request(*overview).text.endswith("has no cluster named demo")
+
+
+def test_action_goes_to_a_member_that_responds(tmp_path: Path) -> None:
+    with running(tmp_path, ACCOUNT) as console:
+        monitor = console.namespace.monitors["demo"]
+
+        def stop(name: str) -> None:
+            url = f"http://127.0.0.1:{free_port()}/patroni"
+            console.stores["demo"].put(f"members/{name}", member_key(name, api_url=url))
+            wait_for(
+                "the read", lambda: monitor.facts.cluster.member(name).api_url == url
+            )
+
+        stop("n1")
+        assert console.request(*SWITCHOVER, **SIGNED_IN).text == "Done"
+        stop("n2")
+        rejected = console.request(*SWITCHOVER, **SIGNED_IN)
+        assert (rejected.status, "Nothing was changed" in rejected.text) == (503, True)
+
+
 def test_a_read_only_console_forwards_nothing(tmp_path: Path) -> None:
     with running(tmp_path) as console:
         assert console.request(*SWITCHOVER, **SIGNED_IN).status == 403
@@ -166,7 +236,7 @@ def test_actions_need_the_consoles_account_and_are_limited(tmp_path: Path) -> No
 def test_signed_in_user_can_cancel_a_scheduled_switchover(tmp_path: Path) -> None:
     access, cancel = "/clusters/demo/access", ("DELETE", SWITCHOVER[1], {})
     with running(tmp_path, ACCOUNT) as console:
-        console.leader.responses["DELETE /switchover"] = (200, "Deleted")
+        console.members["n1"].responses["DELETE /switchover"] = (200, "Deleted")
         assert console.request("GET", access).status == 401
         assert console.request("GET", access, **SIGNED_IN).status == 200
         assert console.request(*cancel).status == 401
