@@ -101,6 +101,13 @@ def test_the_image_copies_only_what_the_build_context_has() -> None:
         assert source == "." or f"!{Path(source).parent}" in allowed
 
 
+def test_the_build_context_has_the_shared_files_of_the_wheel() -> None:
+    allowed = (ROOT / ".dockerignore").read_text().splitlines()
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())
+    for source in project["tool"]["hatch"]["build"]["targets"]["wheel"]["shared-data"]:
+        assert {f"!{source}", f"!{Path(source).parent}"}.intersection(allowed), source
+
+
 def test_the_operator_image_installs_only_what_the_build_context_has() -> None:
     allowed = (ROOT / ".dockerignore").read_text().splitlines()
     page = (ROOT / "docs" / "install.md").read_text()
@@ -280,7 +287,7 @@ def test_compose_file_uses_the_shipped_haproxy_configuration(
 def test_rpm_lists_the_shipped_haproxy_configuration() -> None:
     """No suite builds the RPM, and rpmbuild rejects an installed file that is not listed."""
     script = (ROOT / "tools" / "install-program").read_text()
-    (directory,) = re.findall(r'"\$1(\S+)/haproxy\.cfg"', script)
+    (directory,) = re.findall(r'-t "\$1(\S+)"', script)
     spec = (ROOT / "deploy" / "rpm" / "regnal.spec").read_text()
     assert directory in spec.partition("\n%files\n")[2].partition("\n\n")[0].split()
 

@@ -1,5 +1,6 @@
 """The wheel, made from the source archive, works where no checkout is."""
 
+import re
 import subprocess
 import sys
 import sysconfig
@@ -12,6 +13,8 @@ from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
+
+from tests.pages import PAGES
 
 ROOT = Path(__file__).parent.parent
 
@@ -62,6 +65,23 @@ def test_the_program_runs_outside_the_checkout(program: Path, tmp_path: Path) ->
         str(program.parent)
     )
     assert run(str(program / "regnalctl"), "--help", cwd=tmp_path)
+
+
+def test_the_wheel_installs_the_files_that_the_manual_refers_to(program: Path) -> None:
+    shared = program.parent / "share" / "regnal"
+    deploy = program.parent.parent / "checkout" / "deploy"
+    sources = {
+        "haproxy.cfg": deploy / "haproxy" / "haproxy.cfg",
+        "alerts.yml": deploy / "prometheus" / "alerts.yml",
+        "dashboard.json": deploy / "grafana" / "regnal.json",
+        **{f"systemd/{one.name}": one for one in (deploy / "systemd").iterdir()},
+    }
+    for name, source in sources.items():
+        assert (shared / name).read_bytes() == source.read_bytes()
+    manual = "".join(page.read_text() for page in PAGES)
+    named = re.findall(r"/share/regnal/([\w./*-]+)", manual)
+    assert named
+    assert [one for one in named if not any(shared.glob(one))] == []
 
 
 def test_metadata_names_no_path_and_no_unpublished_package(program: Path) -> None:
