@@ -203,18 +203,20 @@ def _become_leader(manager: SlotManager, now: Instant) -> SlotManager:
 def _absent_member_slots(
     manager: SlotManager, names: tuple[str, ...], now: Instant
 ) -> tuple[AbsentMemberSlot, ...]:
-    """Return the slots, among `names` and those already gone, whose member has no key."""
+    """Return the slots, among `names` and those already gone, whose member has no key and is
+    not retired.
+    """
     assert manager.cluster is not None or not names
     members = manager.cluster.members if manager.cluster else ()
-    present = {slot_name(member.name) for member in members}
-    present.add(slot_name(manager.member))
+    retired = manager.settings.retired_members if manager.settings else ()
+    omitted = {*map(slot_name, (manager.member, *retired, *(m.name for m in members)))}
     since = {gone.slot: gone.since for gone in manager.gone}
     for name in names:
         since.setdefault(name, now)
     return tuple(
         AbsentMemberSlot(name, since[name])
         for name in sorted(since)
-        if name not in present
+        if name not in omitted
     )
 
 

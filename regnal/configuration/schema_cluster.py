@@ -410,8 +410,8 @@ CLUSTER: dict[str, Node] = {
     "retired_members": Items(
         Option(Text()),
         description=(
-            "The members that are gone for good. The cluster forgets them, and no longer "
-            "reports them as absent."
+            "The members that are gone for good. The cluster forgets them: it drops their "
+            "replication slots, and neither reports them as absent nor waits for them."
         ),
     ),
     "slots": Section(

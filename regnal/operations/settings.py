@@ -9,12 +9,13 @@ from typing import Any, NamedTuple
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
 from regnal.bridges.schema.types import default_of
 from regnal.configuration.dynamic import dynamic_values
-from regnal.messages.base import Seconds
+from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
 
 _OPTIONS = (
     "loop_wait",
     "pause",
+    "retired_members",
     "synchronous_mode",
     "synchronous_mode_strict",
     "synchronous_node_count",
@@ -37,6 +38,7 @@ class ClusterSettings(NamedTuple):
     """The number of standbys for which a commit waits in synchronous mode; at least 1."""
 
     ttl: Seconds = default_of("ttl")
+    retired_members: tuple[MemberName, ...] = ()
 
     @classmethod
     def of(cls, cluster: ClusterView) -> ClusterSettings:
@@ -52,6 +54,7 @@ class ClusterSettings(NamedTuple):
             is_strict=values["synchronous_mode_strict"],
             synchronous_node_count=max(1, values["synchronous_node_count"]),
             ttl=max(1.0, float(values["ttl"])),
+            retired_members=tuple(values["retired_members"] or ()),
         )
 
 

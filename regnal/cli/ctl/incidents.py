@@ -5,6 +5,7 @@ from datetime import datetime
 
 import click
 
+from regnal.actors.shared.slot_names import slot_name
 from regnal.cli.ctl.incident_completion import complete_incidents
 from regnal.cli.ctl.incident_lists import (
     format_cause,
@@ -16,6 +17,7 @@ from regnal.cli.ctl.list import format_option
 from regnal.cli.ctl.member_selection import cluster_argument, group_option
 from regnal.cli.ctl.rest import report_rejection
 from regnal.cli.ctl.session import CtlSession, pass_session
+from regnal.cli.ctl.verdict_lines import judge
 from regnal.cli.table import Format, Row, column, print_table
 from regnal.console.incident_lists import (
     ServedIncident,
@@ -23,7 +25,7 @@ from regnal.console.incident_lists import (
     describe_state,
     fold_outages,
 )
-from regnal.messages.cluster import ClusterView
+from regnal.operations.groups import Groups
 from regnal.operations.member_client import CtlMemberClient
 
 COLUMNS = (
@@ -60,7 +62,7 @@ def incidents_command(
     if cluster.members and not found.responded:
         raise click.ClickException("could not get the incidents from any member")
     shown = found.incidents if with_closed else open_incidents(found.incidents)
-    for name in _find_absent_members(shown, cluster):
+    for name in _find_absent_members(shown, handle.as_groups(cluster)):
         text = f"{name} is not in the cluster, so incidents that only it recorded are missing"
         click.echo(f"Warning: {text}", err=True)
     if output == "pretty":
@@ -73,11 +75,14 @@ def incidents_command(
 
 
 def _find_absent_members(
-    incidents: Sequence[ServedIncident], cluster: ClusterView
+    incidents: Sequence[ServedIncident], groups: Groups
 ) -> list[str]:
-    """Return the members that the incidents concern and that have no key in the DCS."""
+    """Return the members that the incidents concern and that the cluster still expects back."""
+    (group,) = groups.views
+    # Under a leader that runs Patroni, an absent member is known only by its slot.
+    absent = {slot_name(one.name) for one in judge(groups, group, None).absent}
     names = {str(one["member"]) for one in incidents if one.get("member")}
-    return sorted(names - {member.name for member in cluster.members})
+    return sorted(name for name in names if slot_name(name) in absent)
 
 
 def _row(incident: ServedIncident, *, pretty: bool) -> Row:

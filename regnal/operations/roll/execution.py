@@ -130,8 +130,8 @@ class RollExecution:
         )
         if absent:
             return (
-                f"{absent[0]} is missing from the DCS (if it will not return, use "
-                f"--ignore-missing {absent[0]})"
+                f"{absent[0]} is missing from the DCS (if it will not return, add it to "
+                f"retired_members; otherwise, --ignore-missing {absent[0]} continues without it)"
             )
         return roll_blocker(view) or self._dcs_blocker(view)
 

@@ -150,15 +150,16 @@ def missing_members(
     *,
     from_dcs: bool,
 ) -> list[str]:
-    """Return the members that should have a key in the DCS and do not.
+    """Return the members that have no key in the DCS, and are neither ignored nor retired.
 
     `from_dcs` adds the members that the `sync` key names or whose replication slots are still
     retained. That finds a member that was already down when the roll started.
     """
-    names = list(known)
-    if from_dcs and view.sync is not None and ClusterSettings.of(view).synchronous_mode:
+    names, settings = list(known), ClusterSettings.of(view)
+    if from_dcs and view.sync is not None and settings.synchronous_mode:
         names += view.sync.standbys
-    accounted = {name.lower() for name in (*ignored, *(m.name for m in view.members))}
+    present = (member.name for member in view.members)
+    accounted = {one.lower() for one in (*present, *ignored, *settings.retired_members)}
     absent = {name for name in names if name.lower() not in accounted}
     if from_dcs and view.status is not None:
         slots = {slot_name(name) for name in (*accounted, *absent)}

@@ -237,6 +237,22 @@ def test_slot_is_dropped_immediately_without_retention() -> None:
     assert dropped(harness) == ["pg2"]
 
 
+def test_slot_of_a_retired_member_is_dropped_once_its_key_is_gone() -> None:
+    harness = leader("pg2", held=[slot("pg2")], retired_members=("pg2",))
+    assert dropped(harness.receive(cluster_observed("pg1", "pg2"))) == []
+    assert dropped(harness.receive(cluster_observed("pg1"))) == ["pg2"]
+
+
+def test_retirement_ends_the_retention_for_good() -> None:
+    harness = leader("pg2", held=[slot("pg2")]).receive(cluster_observed("pg1"))
+    assert dropped(harness) == []
+    harness = harness.receive(
+        configured(retired_members=("pg2",)), cluster_observed("pg1")
+    )
+    assert dropped(harness) == ["pg2"]
+    assert harness.receive(configured(), cluster_observed("pg1")).state.gone == ()
+
+
 def test_the_former_leaders_slot_survives_a_failover() -> None:
     """P-SLOT-04: its member key expires at the same moment as the lease."""
     held = (slot("pg1", 100), slot("pg3", 100), slot("gone", 100))

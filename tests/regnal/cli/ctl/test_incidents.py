@@ -235,13 +235,19 @@ def test_members_that_return_no_incident_list_are_named(
     assert "could not get the incidents of n3: no response from" in result.stderr
 
 
-def test_a_former_leader_without_a_member_key_is_named(ctl, members):
+def test_a_former_leader_without_a_member_key_is_named_until_it_is_retired(
+    ctl, members
+):
+    ctl.store.put("status", json.dumps({"optime": 1, "roster": [{"name": "n0"}]}))
     serve_incidents_on_all(
         members, incident_record(), incident_record("reign-4", member="n0")
     )
     assert ctl("incidents").stderr == (
         "Warning: n0 is not in the cluster, so incidents that only it recorded are missing\n"
     )
+    ctl.store.put("config", json.dumps({"retired_members": ["n0"]}))
+    listed = ctl("incidents")
+    assert (listed.stderr, "reign-4" in listed.stdout) == ("", True)
 
 
 def test_incidents_fails_if_no_member_returns_a_list(

@@ -169,6 +169,19 @@ def test_member_that_was_already_missing_blocks_the_roll(site: RollCluster) -> N
     assert site.touched == ["n2", "n1"]
 
 
+def test_retired_member_does_not_block_the_roll(site: RollCluster) -> None:
+    """The slot stays retained under a leader that runs Patroni."""
+    site.store.delete("members/n3")
+    status = {"optime": 83886408, "retain_slots": ["n1", "n2", "n3"]}
+    site.store.put("status", json.dumps(status))
+    site.record(members=["n1", "n2", "n3"])
+    config = json.loads(site.store.value("config") or "")
+    site.store.put("config", json.dumps(config | {"retired_members": ["n3"]}))
+    site.after_command = site.restart
+    assert site.roll().output.endswith("Done\n")
+    assert site.touched == ["n2", "n1"]
+
+
 def test_record_of_an_earlier_release_is_not_trusted(site: RollCluster) -> None:
     site.record(done=["n2"])
     site.after_command = site.restart
