@@ -17,6 +17,8 @@ from regnal.verdict.model import CLUSTER, Finding
 Writes = Literal["accepted", "refused", "standby", "unknown"]
 """Write availability. `standby` is a standby cluster, which never accepts writes."""
 
+NO_LEADER = "NO_LEADER"
+
 _SIGNS_OF_A_PRIMARY = ("FAILSAFE_GRANT", "PRIMARY_STILL_RUNS", "PRIMARY_WITHOUT_DAEMON")
 
 
@@ -80,7 +82,7 @@ def write_findings(view: ClusterView, settings: Settings) -> Iterator[Finding]:
         is_down = writes == "refused"
         effect = "does not accept" if is_down else "may not accept"
         yield Finding(
-            "NO_LEADER",
+            NO_LEADER,
             "critical" if view.is_initialized else "warning",
             CLUSTER,
             f"the cluster has no leader: the database {effect} writes",

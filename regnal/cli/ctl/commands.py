@@ -100,6 +100,9 @@ COMMANDS = {
         "upgrade",
         "Upgrade the cluster to a new major version of PostgreSQL",
     ),
+    "verdict": _command(
+        "ctl.verdict", "verdict", "Report whether clusters are safe, for monitoring"
+    ),
     "version": _command(
         "ctl.version", "version", "Output version of this command or a running cluster"
     ),
