@@ -55,7 +55,7 @@ regnal generate-sample-config sample.yml
 regnalctl --help > /dev/null
 regnal manual docs/safety.md > /dev/null
 cmp haproxy.cfg /usr/share/regnal/haproxy.cfg
-grep -q ClusterHasNoPrimary /usr/share/regnal/alerts.yml
+grep -q ClusterIsDown /usr/share/regnal/alerts.yml
 grep -q panels /usr/share/regnal/dashboard.json
 regnal demo > demo.txt
 grep "^Rows acknowledged" demo.txt

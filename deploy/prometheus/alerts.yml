@@ -1,39 +1,92 @@
-# Alerts for Regnal clusters. Those on `patroni_` metrics observe single servers, so they also work
-# for Patroni, and without the DCS. The others follow the cluster's verdict.
+# Alerts for Regnal clusters. An outage raises one `critical` alert (page the on-call administrator),
+# a risk one `warning` (handle today), and routine work none. While a cluster is down, its other
+# alerts are withheld. Each description says what to do.
 #
+#   global: {scrape_interval: 15s, evaluation_interval: 15s}
 #   rule_files: [alerts.yml]
 #   scrape_configs:
 #     - job_name: regnal
 #       static_configs: [{targets: ["10.0.0.1:8008", "10.0.0.2:8008", "10.0.0.3:8008"]}]
-#
-# Each description says what to do. Severities: `critical` (page the on-call administrator),
-# `warning` (handle today), `info` (handle when convenient).
 groups:
-  - name: postgresql-cluster
+  # One group, because Prometheus evaluates its rules in order.
+  - name: regnal
     rules:
-      - alert: ClusterHasNoPrimary
+      # The member behind each target. It is remembered for as long as the target is configured.
+      - record: regnal:member
         expr: >-
-          max by (scope, citus_group) (regnal_cluster_verdict) == 2
-          or max by (scope, citus_group) (patroni_primary + patroni_standby_leader) == 0
+          group by (job, instance, scope, citus_group, name) (patroni_primary)
+          or on (job, instance) (last_over_time(regnal:member[1d]) and on (job, instance) up == 0)
+
+      # The findings of the members that read the DCS, or of all members if none does.
+      - record: regnal:finding
+        expr: >-
+          group by (scope, citus_group, code, subject, level) (
+            regnal_cluster_finding{level!="note", code!~"DCS_UNREACHABLE|PAUSED"}
+            or regnal_cluster_finding{code="DCS_UNREACHABLE"} unless on (scope, citus_group) (
+              regnal_cluster_verdict
+              unless on (job, instance) regnal_cluster_finding{code="DCS_UNREACHABLE"}))
+
+      # The verdict is "down", or no member that Prometheus reaches shows a sign of a primary.
+      - record: regnal:down
+        expr: >-
+          group by (scope, citus_group) (
+            regnal_cluster_verdict == 2
+            or regnal:member unless on (scope, citus_group) (
+              regnal_cluster_verdict == 0
+              or patroni_primary == 1 or patroni_standby_leader == 1
+              or patroni_postgres_streaming - patroni_cluster_unlocked > 0
+              or patroni_postgres_streaming + patroni_failsafe_mode_is_active > 1))
+
+      # A risk is named by its code if it has a remedy of its own.
+      - record: regnal:risk
+        labels: {kind: check}
+        expr: >-
+          label_replace(regnal:finding{code=~"ARCHIVING_FAILS|BACKUPS_UNKNOWN|BACKUP_TOO_OLD|NO_BACKUP|WAL_MISSING|WAL_UNARCHIVED|CERTIFICATE_.*|CHECKS_FAIL|CITUS_PROBLEM|DATABASE_.*|MULTIXACTS_.*|DISK_SPACE_LOW|DIVERGED_WAL_LARGE|INODES_LOW|JOURNAL_NOT_WRITTEN|EXTENSION_MISSING|LIBRARY_MISSING|HUGE_PAGES_MISSING|OTHER_COLLATIONS|FSYNC_OFF|REMOTE_WRITE|SYNCHRONOUS_MODE_UNSET|SLOT_AT_RISK|SLOT_RETAINS_WAL|TRANSACTION_IDS_LOW"},
+            "risk", "$1", "code", "(.*)")
+
+      # Otherwise it is named by the member that it concerns, unless that is being cloned.
+      - record: regnal:risk
+        labels: {kind: member}
+        expr: >-
+          label_replace(
+            regnal:finding{subject!~"cluster|DCS|synchronous mode|takeover|sites"}
+            unless on (scope, citus_group, code) regnal:risk{kind="check"}
+            unless on (scope, citus_group, code, subject) label_replace(
+              label_replace(patroni_postgres_state == 4, "subject", "$1", "name", "(.*)"),
+              "code", "MEMBER_UNAVAILABLE", "", ""),
+            "risk", "$1", "subject", "(.*)")
+
+      # The remaining findings concern the failover, and usually follow from a member's.
+      - record: regnal:risk
+        labels: {kind: cluster, risk: failover}
+        expr: >-
+          regnal:finding{subject=~"cluster|DCS|synchronous mode|takeover|sites"}
+          unless on (scope, citus_group, code) regnal:risk{kind="check"}
+          unless on (scope, citus_group) regnal:risk{kind="member"}
+
+      # The members for which another alert speaks.
+      - record: regnal:reported_member
+        expr: >-
+          regnal:member and on (scope, citus_group) regnal:down
+          or regnal:member and on (scope, citus_group, name)
+          label_replace(regnal:risk{kind="member"}, "name", "$1", "risk", "(.*)")
+
+      - alert: ClusterIsDown
+        expr: regnal:down
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} accepts no writes"
+          summary: >-
+            {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }}
+            {{- $of := printf "scope=%q, citus_group=%q" $labels.scope $labels.citus_group }}
+            {{- if printf "regnal_cluster_verdict{%s} == 2" $of | query }} is down
+            {{- else if printf "patroni_primary{%s}" $of | query }} may be down: no member that responds is a primary
+            {{- else }} may be down: no member responds to Prometheus{{ end }}
+            {{- range printf "regnal:finding{%s}" $of | query | sortByLabel "subject" | sortByLabel "code" | sortByLabel "level" }};
+            {{ .Labels.code }} ({{ .Labels.subject }}){{ end }}
           description: >-
-            There is no leader, or it refuses writes. `regnalctl list` shows why, and `regnalctl explain`
-            reports what happened.
-
-      - alert: ClusterIsAtRisk
-        # The omitted findings have rules of their own.
-        expr: >-
-          max by (scope, citus_group, code, subject) (regnal_cluster_finding{level!="note",
-          code!~"NO_LEADER|NO_WRITES|DCS_UNREACHABLE|PRIMARY_WITHOUT_DCS|PAUSED|NO_EARLY_TAKEOVER|TOO_FEW_SYNCHRONOUS_STANDBYS|CITUS_PROBLEM"})
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} is at risk: {{ $labels.code }} ({{ $labels.subject }})"
-          description: >-
-            `regnalctl list` describes the finding and its remedy.
+            `regnalctl list` shows the state and the remedy, and `regnalctl explain` reports what
+            happened. If no member responds, check the hosts and the network first.
 
       - alert: ClusterHasTwoPrimaries
         expr: sum by (scope, citus_group) (patroni_primary) > 1
@@ -45,29 +98,59 @@ groups:
             Route clients only to the leader shown by `regnalctl list`, and stop PostgreSQL on the
             other primary. Keep its data directory: it may contain rows that no other member has.
 
-      - alert: MemberDoesNotAnswer
-        expr: up{job="regnal"} == 0
-        for: 5m
+      - alert: ClusterIsAtRisk
+        # Members are stopped on purpose during a pause.
+        expr: >-
+          group by (scope, citus_group, risk) (
+            regnal:risk{kind="check"}
+            or regnal:risk unless on (scope, citus_group) patroni_is_paused == 1)
+          unless on (scope, citus_group) (regnal:down or sum by (scope, citus_group) (patroni_primary) > 1)
+        for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The daemon at {{ $labels.instance }} is not responding"
+          summary: >-
+            {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} is at risk
+            {{- range printf "regnal:risk{scope=%q, citus_group=%q, risk=%q}" $labels.scope $labels.citus_group $labels.risk | query | sortByLabel "subject" | sortByLabel "code" }};
+            {{ .Labels.code }} ({{ .Labels.subject }}){{ end }}
           description: >-
-            PostgreSQL on this host is unmanaged, and the member cannot take over. Check that the
-            host is up, and read the end of the service log.
+            `regnalctl list` describes the findings, their effects and their remedies.
 
-      - alert: PostgresIsDown
-        expr: patroni_postgres_running == 0
+      - alert: ClusterFailedOver
+        expr: >-
+          max by (scope, citus_group) (max_over_time(regnal_last_failover_time[1h]) > 0) > time() - 3600
+          unless on (scope, citus_group) (regnal:down or regnal_lost_commits > 0)
+        # The diagnosis, which finds lost commits, takes a moment.
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} has replaced a failed leader"
+          description: >-
+            `regnalctl explain` reports the cause, the outage, and whether commits may be lost.
+
+      - alert: CommitsWereLost
+        expr: max by (scope, citus_group) (max_over_time(regnal_lost_commits[5m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} has lost acknowledged commits in a failover: {{ $value }} are known"
+          description: >-
+            `regnalctl explain` reports the loss, and where the WAL of those commits is kept. The
+            alert ends when you acknowledge the incident, which `regnalctl incidents` lists.
+
+      - alert: MemberDoesNotAnswer
+        expr: up{job="regnal"} == 0 unless on (job, instance) regnal:reported_member
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "PostgreSQL on {{ $labels.name }} in {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} is not running"
+          summary: "Prometheus cannot scrape the daemon at {{ $labels.instance }}"
           description: >-
-            `regnalctl list` shows the state and the error, and the PostgreSQL log has the cause. In
-            a paused cluster, start it with `regnalctl restart`. Replace an unusable data directory
-            with `regnalctl reinit`.
+            Check the daemon, the firewall and the certificate. If the member was retired, remove
+            the target.
 
       - alert: PostgresRestartsAgainAndAgain
-        expr: changes(patroni_postmaster_start_time[15m]) > 3
+        # The start time is 0 while the server is down.
+        expr: >-
+          changes((patroni_postmaster_start_time > 0)[15m:15s]) > 3
+          unless on (scope, citus_group) regnal:down
         labels: {severity: warning}
         annotations:
           summary: "PostgreSQL on {{ $labels.name }} in {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} started {{ $value }} times in 15 minutes"
@@ -75,54 +158,34 @@ groups:
             Check the PostgreSQL log and the kernel log (out of memory, disk errors). `regnalctl
             incidents` lists the recorded incidents.
 
-      - alert: StoreDoesNotAnswer
-        expr: time() - (patroni_dcs_last_seen > 0) > 60
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.name }} in {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} has not reached the DCS for {{ $value | humanizeDuration }}"
-          description: >-
-            There is no failover without the DCS. Writes continue if FailsafeModeIsActive fires too,
-            and have stopped if ClusterHasNoPrimary does. Check that the DCS has a quorum and is
-            reachable from this host.
-
-      - alert: FailsafeModeIsActive
-        expr: max by (scope, citus_group) (patroni_failsafe_mode_is_active) == 1
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} is running without its DCS"
-          description: >-
-            Writes continue, but only while every member responds to the primary, and there is no
-            failover. Restore the DCS first, and do not restart any member until then.
-
-  - name: postgresql-replication
-    rules:
-      - alert: ReplicaDoesNotStream
-        expr: patroni_replica == 1 and patroni_postgres_streaming == 0
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.name }} in {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} is not streaming"
-          description: >-
-            The replica is falling behind or restoring from the archive. `regnalctl list` shows the
-            error, and its PostgreSQL log has the cause. If the WAL that it needs was removed, run
-            `regnalctl reinit`.
-
       - alert: ReplicaIsFarBehind
         expr: >-
           (max by (scope, citus_group) (patroni_xlog_location > 0 or patroni_xlog_received_location)
-          - on (scope, citus_group) group_right () (patroni_xlog_replayed_location and patroni_replica == 1)) > 1e9
+          - on (scope, citus_group) group_right () (patroni_xlog_replayed_location > 0)) > 1e9
+          unless on (job, instance) (
+            regnal:reported_member or patroni_xlog_paused + patroni_postgres_in_archive_recovery > 0)
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.name }} in {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} is {{ $value | humanize1024 }}B behind"
           description: >-
-            A replica that exceeds `maximum_lag_on_failover` cannot take over. Check for a long
-            query that blocks replay, a slow disk, or a slow network.
+            The replica serves stale data, and its promotion would be slow. Check for a long query
+            that blocks replay, a slow disk, or a slow network.
+
+      - alert: ReplicaDoesNotStream
+        expr: >-
+          patroni_postgres_in_archive_recovery == 1
+          unless on (job, instance) (regnal:reported_member or patroni_xlog_paused == 1)
+          unless on (scope, citus_group) patroni_is_paused == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.name }} in {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} is not streaming"
+          description: >-
+            The replica receives only archived WAL. Its PostgreSQL log has the cause.
 
       - alert: ReplayIsPaused
-        expr: patroni_xlog_paused == 1
+        expr: patroni_xlog_paused == 1 unless on (job, instance) regnal:reported_member
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -130,54 +193,6 @@ groups:
           description: >-
             The replica serves stale data. Resume replay with `SELECT pg_wal_replay_resume()`.
 
-      - alert: NoSynchronousStandby
-        expr: >-
-          max by (scope, citus_group) (regnal_cluster_finding{code="TOO_FEW_SYNCHRONOUS_STANDBYS"})
-          or (sum by (scope, citus_group) (patroni_sync_standby + patroni_quorum_standby) == 0
-          and max_over_time(sum by (scope, citus_group) (patroni_sync_standby + patroni_quorum_standby)[6h:1m]) > 0)
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} has too few synchronous standbys"
-          description: >-
-            Commits have fewer copies than configured, and in strict mode they block.
-            Restore a replica; `regnalctl list` shows the state of each.
-
-  - name: postgresql-backups
-    rules:
-      - alert: ArchivingFails
-        expr: regnal_archiving_fails == 1
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.name }} of {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} cannot archive its WAL"
-          description: >-
-            New changes cannot be restored from backups, and unarchived WAL fills the disk. The
-            PostgreSQL log on that host has the output of `archive_command`.
-
-      - alert: BackupsAreNotInOrder
-        expr: regnal_backups_in_order == 0
-        for: 20m
-        labels: {severity: warning}
-        annotations:
-          summary: "The backups of {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} need attention"
-          description: >-
-            {{ $labels.why }}. `regnalctl backup` on a member's host lists the backups.
-
-  - name: postgresql-citus
-    rules:
-      - alert: CitusMetadataNeedsAttention
-        expr: regnal_citus_problems > 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "The leader of {{ $labels.scope }}/{{ $labels.citus_group }} reports Citus problems"
-          description: >-
-            Distributed queries, DDL or shard moves may fail. `regnalctl list` shows each problem,
-            such as a group without a primary or a stale row in `pg_dist_node`.
-
-  - name: postgresql-left-behind
-    rules:
       - alert: AutomaticFailoverIsOff
         expr: max by (scope, citus_group) (patroni_is_paused) == 1
         for: 4h
@@ -187,40 +202,31 @@ groups:
           description: >-
             Automatic failover is disabled. Run `regnalctl resume` when the maintenance is finished.
 
-      - alert: StandbysWaitForTheLease
-        expr: regnal_takeover_possible == 0
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "Standbys of {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} cannot take over early"
-          description: >-
-            If {{ $labels.name }} were lost, writes would be unavailable until its lease expires, despite
-            `takeover_after`: {{ $labels.why }}.
-
       - alert: RestartIsPending
-        expr: patroni_pending_restart == 1
+        expr: max by (scope, citus_group) (patroni_pending_restart) == 1
         for: 1d
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.name }} in {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} needs a restart to apply changed parameters"
+          summary: "{{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} has members that need a restart"
           description: >-
-            `regnalctl list --extended` lists them, and `regnalctl restart --pending` applies them.
+            `regnalctl list --extended` gives the reasons, and `regnalctl roll restart --pending`
+            restarts the members in turn.
 
       - alert: NobodyTakesWhatIsPublished
-        expr: regnal_outbox_up == 0
+        expr: min by (scope, citus_group, consumer) (regnal_outbox_up) == 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.consumer }} of {{ $labels.name }} in {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} is not being delivered"
+          summary: "{{ $labels.consumer }} of {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} is not being delivered"
           description: >-
-            The daemon's log has the error. Undelivered records stay in the journal until retention
-            removes them.
+            The log of each member whose `regnal_outbox_up` is 0 has the error. Undelivered records
+            stay in the journal until retention removes them.
 
       - alert: PublishedRecordsWereLost
-        expr: increase(regnal_outbox_lost_records_total[1h]) > 0
+        expr: sum by (scope, citus_group, consumer) (increase(regnal_outbox_lost_records_total[1h])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.consumer }} of {{ $labels.name }} in {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} has lost {{ $value | humanize }} records"
+          summary: "{{ $labels.consumer }} of {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} has lost {{ $value | humanize }} records"
           description: >-
             The records were removed from the journal before they were delivered. Increase
             `journal.max_size`.

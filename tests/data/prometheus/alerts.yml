@@ -1,45 +1,25 @@
-# For `promtool test rules`: what fires, and what does not.
+# For `promtool test rules`: the cases that the recordings beside this file do not cover.
 rule_files: [../../../deploy/prometheus/alerts.yml]
 evaluation_interval: 1m
 
 tests:
-  - name: a healthy cluster, and a failover of half a minute
-    interval: 15s
-    input_series:
-      - {series: 'patroni_primary{scope="demo",name="pg1"}', values: 1x40 0x100}
-      - {series: 'patroni_primary{scope="demo",name="pg2"}', values: 0x42 1x98}
-      - {series: 'patroni_standby_leader{scope="demo",name="pg1"}', values: 0x140}
-      - {series: 'patroni_standby_leader{scope="demo",name="pg2"}', values: 0x140}
-      - {series: 'patroni_postgres_running{scope="demo",name="pg1"}', values: 1x40 0x4 1x95}
-      - {series: 'patroni_xlog_location{scope="demo",name="pg1"}', values: 9000000000x40 0x100}
-      - {series: 'patroni_xlog_location{scope="demo",name="pg2"}', values: 0x42 9000000000x98}
-      - {series: 'patroni_xlog_replayed_location{scope="demo",name="pg1"}', values: 0x45 9000000000x95}
-      - {series: 'patroni_xlog_replayed_location{scope="demo",name="pg2"}', values: 9000000000x42 0x98}
-      - {series: 'patroni_replica{scope="demo",name="pg1"}', values: 0x45 1x95}
-      - {series: 'patroni_replica{scope="demo",name="pg2"}', values: 1x42 0x98}
-      - {series: 'patroni_postgres_streaming{scope="demo",name="pg1"}', values: 0x45 1x95}
-      - {series: 'patroni_postgres_streaming{scope="demo",name="pg2"}', values: 1x42 0x98}
-    promql_expr_test:
-      - expr: ALERTS{alertstate="firing"}
-        eval_time: 12m
-      - expr: ALERTS{alertstate="firing"}
-        eval_time: 34m
-
-  - name: two clusters, one of them without a primary
+  - name: Patroni's members, a standby cluster, and the groups of Citus
     interval: 1m
     input_series:
-      - {series: 'patroni_primary{scope="demo",name="pg1"}', values: 0x10}
-      - {series: 'patroni_primary{scope="demo",name="pg2"}', values: 0x10}
-      - {series: 'patroni_primary{scope="far",name="pg1"}', values: 0x10}
-      - {series: 'patroni_standby_leader{scope="demo",name="pg1"}', values: 0x10}
-      - {series: 'patroni_standby_leader{scope="demo",name="pg2"}', values: 0x10}
-      - {series: 'patroni_standby_leader{scope="far",name="pg1"}', values: 1x10}
+      - {series: 'patroni_primary{instance="demo-pg1",scope="demo",name="pg1"}', values: 0x20}
+      - {series: 'patroni_standby_leader{instance="demo-pg1",scope="demo",name="pg1"}', values: 0x20}
+      - {series: 'patroni_primary{instance="far-pg1",scope="far",name="pg1"}', values: 0x20}
+      - {series: 'patroni_standby_leader{instance="far-pg1",scope="far",name="pg1"}', values: 1x20}
+      - {series: 'patroni_primary{instance="citus0-pg1",scope="citus",citus_group="0",name="pg1"}', values: 1x20}
+      - {series: 'patroni_standby_leader{instance="citus0-pg1",scope="citus",citus_group="0",name="pg1"}', values: 0x20}
+      - {series: 'patroni_primary{instance="citus1-pg1",scope="citus",citus_group="1",name="pg1"}', values: 0x20}
+      - {series: 'patroni_standby_leader{instance="citus1-pg1",scope="citus",citus_group="1",name="pg1"}', values: 0x20}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 5m
         exp_samples:
-          - labels: ALERTS{alertname="ClusterHasNoPrimary",alertstate="firing",scope="demo",severity="critical"}
-            value: 1
+          - {labels: 'ALERTS{alertstate="firing",alertname="ClusterIsDown",scope="demo",severity="critical"}', value: 1}
+          - {labels: 'ALERTS{alertstate="firing",alertname="ClusterIsDown",scope="citus",citus_group="1",severity="critical"}', value: 1}
 
   - name: two primaries
     interval: 1m
@@ -72,57 +52,52 @@ tests:
             exp_annotations:
               summary: pg2 in demo is 3.725GiB behind
               description: >-
-                A replica that exceeds `maximum_lag_on_failover` cannot take over. Check for a long
+                The replica serves stale data, and its promotion would be slow. Check for a long
                 query that blocks replay, a slow disk, or a slow network.
 
-  - name: the findings of the verdict, once for each cluster
+  - name: lasting risks do not hide the loss of a member
     interval: 1m
     input_series:
-      - {series: 'regnal_cluster_finding{scope="demo",name="pg1",code="TOO_FEW_SYNCHRONOUS_STANDBYS",level="warning",subject="synchronous mode"}', values: 1x30}
-      - {series: 'regnal_cluster_finding{scope="demo",name="pg1",code="MEMBER_ABSENT",level="warning",subject="pg3"}', values: 1x30}
-      - {series: 'regnal_cluster_finding{scope="demo",name="pg2",code="MEMBER_ABSENT",level="warning",subject="pg3"}', values: 1x30}
-      - {series: 'regnal_cluster_finding{scope="far",name="pg1",code="RESTART_PENDING",level="note",subject="pg1"}', values: 1x30}
-      - {series: 'regnal_cluster_verdict{scope="demo",name="pg1"}', values: 1x30}
-      - {series: 'regnal_cluster_verdict{scope="stuck",name="pg1"}', values: 2x30}
+      - {series: 'regnal_cluster_finding{instance="demo-pg1",scope="demo",name="pg1",code="SYNCHRONOUS_MODE_UNSET",level="warning",subject="cluster"}', values: 1x20}
+      - {series: 'regnal_cluster_finding{instance="demo-pg1",scope="demo",name="pg1",code="NO_BACKUP",level="warning",subject="pg1"}', values: 1x20}
+      - {series: 'regnal_cluster_finding{instance="demo-pg1",scope="demo",name="pg1",code="DISK_SPACE_LOW",level="warning",subject="pg1"}', values: 1x20}
+      - {series: 'regnal_cluster_finding{instance="demo-pg1",scope="demo",name="pg1",code="DISK_SPACE_LOW",level="warning",subject="pg2"}', values: 1x20}
+      - {series: 'regnal_cluster_finding{instance="demo-pg1",scope="demo",name="pg1",code="MEMBER_ABSENT",level="warning",subject="pg3"}', values: 1x20}
+      - {series: 'regnal_cluster_finding{instance="demo-pg1",scope="demo",name="pg1",code="DCS_MAJORITY",level="warning",subject="cluster"}', values: 1x20}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - {labels: 'ALERTS{alertstate="firing",alertname="ClusterIsAtRisk",scope="demo",risk="SYNCHRONOUS_MODE_UNSET",severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertstate="firing",alertname="ClusterIsAtRisk",scope="demo",risk="NO_BACKUP",severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertstate="firing",alertname="ClusterIsAtRisk",scope="demo",risk="DISK_SPACE_LOW",severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertstate="firing",alertname="ClusterIsAtRisk",scope="demo",risk="pg3",severity="warning"}', value: 1}
+
+  - name: a long clone
+    interval: 1m
+    input_series:
+      - {series: 'regnal_cluster_finding{instance="demo-pg1",scope="demo",name="pg1",code="MEMBER_UNAVAILABLE",level="warning",subject="pg4"}', values: 1x20}
+      - {series: 'patroni_postgres_state{instance="demo-pg4",scope="demo",name="pg4"}', values: 4x20}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 15m
+
+  - name: a forgotten pause
+    interval: 1m
+    input_series:
+      - {series: 'patroni_is_paused{instance="demo-pg1",scope="demo",name="pg1"}', values: 1x250}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 245m
+        exp_samples:
+          - {labels: 'ALERTS{alertstate="firing",alertname="AutomaticFailoverIsOff",scope="demo",severity="warning"}', value: 1}
+
+  - name: a cluster whose targets were removed
+    interval: 1m
+    input_series:
+      - {series: 'patroni_primary{instance="demo-pg1",scope="demo",name="pg1"}', values: 1x5 stale}
+      - {series: 'patroni_standby_leader{instance="demo-pg1",scope="demo",name="pg1"}', values: 0x5 stale}
+      - {series: 'up{instance="demo-pg1"}', values: 1x5 0x5 stale}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
-        exp_samples:
-          - labels: ALERTS{alertname="NoSynchronousStandby",alertstate="firing",scope="demo",severity="warning"}
-            value: 1
-          - labels: ALERTS{alertname="ClusterIsAtRisk",alertstate="firing",scope="demo",code="MEMBER_ABSENT",subject="pg3",severity="warning"}
-            value: 1
-          - labels: ALERTS{alertname="ClusterHasNoPrimary",alertstate="firing",scope="stuck",severity="critical"}
-            value: 1
-
-  - name: archiving that fails, and a backup that is too old
-    interval: 1m
-    input_series:
-      - {series: 'regnal_archiving_fails{scope="demo",name="pg1"}', values: 1x30}
-      - {series: 'regnal_archiving_fails{scope="far",name="pg1"}', values: 0x30}
-      - {series: 'regnal_backups_in_order{scope="demo",name="pg1",why="there is no backup; make one"}', values: 0x30}
-      - {series: 'regnal_backups_in_order{scope="far",name="pg1"}', values: 1x30}
-    promql_expr_test:
-      - expr: ALERTS{alertstate="firing"}
-        eval_time: 25m
-        exp_samples:
-          - labels: ALERTS{alertname="ArchivingFails",alertstate="firing",scope="demo",name="pg1",severity="warning"}
-            value: 1
-          - labels: ALERTS{alertname="BackupsAreNotInOrder",alertstate="firing",scope="demo",name="pg1",why="there is no backup; make one",severity="warning"}
-            value: 1
-
-  - name: standbys that cannot take over early
-    interval: 1m
-    input_series:
-      - {series: 'regnal_takeover_possible{scope="demo",name="pg1",why="there is no synchronous standby"}', values: 0x30}
-      - {series: 'regnal_takeover_possible{scope="far",name="pg1"}', values: 1x30}
-    alert_rule_test:
-      - alertname: StandbysWaitForTheLease
-        eval_time: 20m
-        exp_alerts:
-          - exp_labels: {scope: demo, name: pg1, severity: warning, why: there is no synchronous standby}
-            exp_annotations:
-              summary: Standbys of demo cannot take over early
-              description: >-
-                If pg1 were lost, writes would be unavailable until its lease expires, despite
-                `takeover_after`: there is no synchronous standby.

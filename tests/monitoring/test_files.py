@@ -3,8 +3,6 @@
 import itertools
 import json
 import re
-import shutil
-import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -14,21 +12,18 @@ from regnal.bridges.http.metrics import (
     BACKUP_METRICS,
     BACKUPS_IN_ORDER,
     CITUS_PROBLEMS,
+    LAST_FAILOVER_TIME,
+    LOST_COMMITS,
     METRICS,
+    SLOT_RETAINED_BYTES,
 )
-from regnal.cli.ctl.commands import COMMANDS
 from regnal.console.verdict_outputs import FINDING, TAKEOVER_POSSIBLE, VERDICT
 from regnal.messages.identity import MemberIdentity
 from regnal.runtime.publishing_metrics import publisher_metrics
 from regnal.runtime.telemetry import OtlpMetricsBridge, UnavailableExporter
+from tests.monitoring.rules import ALERTS, RECORDINGS, ROOT, needs_promtool, promtool
 
-ROOT = Path(__file__).parent.parent
-ALERTS = ROOT / "deploy" / "prometheus" / "alerts.yml"
 DASHBOARD = ROOT / "deploy" / "grafana" / "regnal.json"
-
-needs_promtool = pytest.mark.skipif(
-    shutil.which("promtool") is None, reason="Prometheus is not installed"
-)
 
 
 def exported_metrics() -> set[str]:
@@ -39,6 +34,9 @@ def exported_metrics() -> set[str]:
         TAKEOVER_POSSIBLE,
         BACKUPS_IN_ORDER,
         CITUS_PROBLEMS,
+        LAST_FAILOVER_TIME,
+        LOST_COMMITS,
+        SLOT_RETAINED_BYTES,
         *BACKUP_METRICS,
     )
     return {metric.name for metric in (*METRICS, *special)} | {
@@ -53,15 +51,19 @@ def test_every_referenced_metric_exists(file: Path) -> None:
     assert used <= exported_metrics()
 
 
-def test_the_alerts_name_commands_that_exist() -> None:
-    commands = set(re.findall(r"`regnalctl ([a-z-]+)", ALERTS.read_text()))
-    assert commands
-    assert commands <= set(COMMANDS)
+def test_each_check_of_a_member_is_a_risk_of_its_own() -> None:
+    """Otherwise a lasting one would hide the loss of that member, and the other way round."""
+    (own,) = re.findall(r'code=~"(ARCHIVING_FAILS.*?)"', ALERTS.read_text())
+    page = (ROOT / "docs" / "checks.md").read_text()
+    cells = "".join(re.findall(r"^\| `.*? \|", page, re.MULTILINE))
+    codes = re.findall(r"`([A-Z_]+)`", cells)
+    assert len(codes) > 10
+    assert [code for code in codes if not re.fullmatch(own, code)] == []
 
 
 @needs_promtool
 def test_alert_rules_pass_promtool_tests() -> None:
-    promtool("test", "rules", ROOT / "tests" / "data" / "prometheus" / "alerts.yml")
+    promtool("test", "rules", RECORDINGS / "alerts.yml")
 
 
 @needs_promtool
@@ -75,13 +77,6 @@ def test_dashboard_queries_are_valid_promql(tmp_path: Path) -> None:
     file = tmp_path / "rules.yml"
     file.write_text(json.dumps({"groups": [{"name": "panels", "rules": rules}]}))
     promtool("check", "rules", file)
-
-
-def promtool(*arguments: str | Path) -> None:
-    done = subprocess.run(
-        ["promtool", *arguments], capture_output=True, text=True, check=False
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def test_dashboard_panels_do_not_overlap() -> None:
