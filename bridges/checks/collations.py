@@ -18,7 +18,8 @@ COLLATION_VERSION_SINCE = 10
 DEFAULTS_QUERY = """
 SELECT coalesce(to_json(d) ->> 'datlocale', to_json(d) ->> 'daticulocale', datcollate),
        datcollversion, pg_database_collation_actual_version(oid)
-  FROM pg_database d WHERE datallowconn AND NOT datistemplate AND datcollversion IS NOT NULL"""
+  FROM pg_database d WHERE datallowconn AND NOT datistemplate AND datcollversion IS NOT NULL
+   AND datconnlimit <> -2"""
 
 INDEXES_QUERY = """
 SELECT collname, collversion, pg_collation_actual_version(oid) FROM pg_collation

@@ -11,13 +11,14 @@ MAX_NAMES = 5
 CURRENT_SETTINGS_QUERY = """
 SELECT name, setting FROM pg_settings
  WHERE name IN ('ssl', 'ssl_cert_file', 'dynamic_library_path', 'shared_buffers', 'block_size',
-                'huge_pages', 'huge_page_size', 'shared_memory_size_in_huge_pages',
+                'huge_pages', 'huge_page_size', 'shared_memory_size',
                 'fsync', 'synchronous_commit', 'synchronous_standby_names')
     OR name ~ '_preload_libraries$'"""
 
 FILE_SETTINGS_QUERY = """
 SELECT lower(name), setting FROM pg_file_settings
- WHERE lower(name) IN ('huge_pages', 'shared_preload_libraries') ORDER BY seqno"""
+ WHERE lower(name) IN ('huge_pages', 'huge_page_size', 'shared_buffers', 'shared_preload_libraries')
+ ORDER BY seqno"""
 
 
 @frozen
@@ -36,12 +37,14 @@ class Queries:
         return self.session.query(statement, timeout=self.timeout, cancel=self.cancel)
 
 
-def read_next_settings(queries: Queries) -> dict[str, str]:
-    """Return the parameters of the checks, with those that can prevent a start as the next start
-    will read them. A parameter that this version lacks is omitted.
-    """
-    rows = queries.rows(CURRENT_SETTINGS_QUERY) + queries.rows(FILE_SETTINGS_QUERY)
-    return {row[0]: row[1] for row in rows}
+def read_current_settings(queries: Queries) -> dict[str, str]:
+    """Return the parameters of the checks. One that this version lacks is omitted."""
+    return {row[0]: row[1] for row in queries.rows(CURRENT_SETTINGS_QUERY)}
+
+
+def read_file_settings(queries: Queries) -> dict[str, str]:
+    """Return the parameters that can prevent the next start, as the files spell them."""
+    return {row[0]: row[1] for row in queries.rows(FILE_SETTINGS_QUERY)}
 
 
 def list_names(names: set[str]) -> str:

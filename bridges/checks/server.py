@@ -1,20 +1,30 @@
 """Run the checks that need a session, and keep their results while the server is down."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
+from functools import partial
 
 from regnal.bridges.checks import collations, libraries
 from regnal.bridges.checks.certificates import CertificateUse
+from regnal.bridges.checks.databases import (
+    Database,
+    describe_failures,
+    list_databases,
+    visit_database,
+)
 from regnal.bridges.checks.durability import check_durability
 from regnal.bridges.checks.huge_pages import check_huge_pages
-from regnal.bridges.checks.queries import Queries, read_next_settings
+from regnal.bridges.checks.multixacts import check_multixacts
+from regnal.bridges.checks.queries import (
+    Queries,
+    read_current_settings,
+    read_file_settings,
+)
 from regnal.bridges.checks.transaction_ids import TransactionIds, check_transaction_ids
 from regnal.bridges.postgres.process.run import CancelToken
-from regnal.bridges.postgres.server.connections import SessionFailed, StatementFailed
 from regnal.bridges.postgres.server.shared_state import LocalServer
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import MemberRisk
-from regnal.messages.frozen import frozen
 
 APPLICATION_NAME = "Regnal checks"
 TIMEOUT: Seconds = 3.0
@@ -26,17 +36,6 @@ SESSION_SETTINGS = "-c search_path=pg_catalog,pg_temp -c lock_timeout=900ms"
 MAX_DATABASES = 20
 """Number of databases that one round logs in to. The next round continues with the others."""
 
-DATABASES_QUERY = """
-SELECT encode(replace(datname, chr(92), repeat(chr(92), 2))::bytea, 'hex') FROM pg_database
- WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2 ORDER BY 1"""
-"""A name has the encoding of the database in which it was given, so it is read as bytes."""
-
-
-@frozen
-class _Database:
-    mismatches: frozenset[collations.Mismatch] = frozenset()
-    missing_extensions: frozenset[str] = frozenset()
-
 
 class ServerChecks:
     """The latest results. A check that fails leaves its previous result in place."""
@@ -45,10 +44,11 @@ class ServerChecks:
         self._server = server
         self._cancel = cancel
         self.transaction_ids = TransactionIds()
+        self._multixact_risks: tuple[MemberRisk, ...] = ()
         self._settings: dict[str, str] = {}
         self._setting_risks: tuple[MemberRisk, ...] = ()
         self._default_collations: frozenset[collations.Mismatch] = frozenset()
-        self._databases: dict[str, _Database] = {}
+        self._databases: dict[str, Database] = {}
         """The results by database, beginning with the one that was visited longest ago."""
 
     @property
@@ -56,6 +56,8 @@ class ServerChecks:
         missing = (one.missing_extensions for one in self._databases.values())
         return (
             *self.transaction_ids.risks,
+            *self._multixact_risks,
+            *describe_failures(self._databases),
             *collations.describe_risk(self._collations),
             *libraries.describe_missing_extensions(set[str]().union(*missing)),
             *self._setting_risks,
@@ -84,12 +86,13 @@ class ServerChecks:
             yield CertificateUse(options.data_dir / file)
 
     def forget_transaction_ids(self) -> None:
-        self.transaction_ids = TransactionIds()
+        self.transaction_ids, self._multixact_risks = TransactionIds(), ()
 
     def check_transaction_ids(self) -> None:
         """Raises SessionFailed, StatementFailed and Cancelled."""
         with self._connect() as queries:
             self.transaction_ids = check_transaction_ids(queries)
+            self._multixact_risks = tuple(check_multixacts(queries))
 
     def check_installation(self) -> None:
         """Check that this host has what the data and the configuration need. Raises
@@ -97,29 +100,35 @@ class ServerChecks:
         """
         with self._connect() as queries:
             self._default_collations = collations.find_default_mismatches(queries)
-            self._settings = settings = read_next_settings(queries)
+            current, in_files = (
+                read_current_settings(queries),
+                read_file_settings(queries),
+            )
+            self._settings = settings = current | in_files
             path = libraries.read_library_path(
                 queries, settings, self._server.options.data_dir
             )
-            names = list(_database_names(queries))
+            names = list(list_databases(queries))
         self._setting_risks = (
             *libraries.check_preloaded(settings, path),
-            *check_huge_pages(settings),
+            *check_huge_pages(current, in_files),
             *check_durability(
                 settings, is_synchronous=self._server.options.synchronous_mode
             ),
         )
+        self._visit_databases(names, path)
+
+    def _visit_databases(self, names: list[str], path: libraries.LibraryPath) -> None:
         known = {name: one for name, one in self._databases.items() if name in names}
-        self._databases = known
         new = [name for name in names if name not in known]
         for name in [*new, *known][:MAX_DATABASES]:
-            known[name] = known.pop(name, _Database())
-            # pg_hba.conf can admit the daemon to only some databases.
-            with suppress(SessionFailed, StatementFailed), self._connect(name) as one:
-                known[name] = _Database(
-                    collations.find_index_mismatches(one),
-                    libraries.find_missing_extensions(one, path),
-                )
+            previous = known.pop(name, Database())
+            known[name] = visit_database(partial(self._connect, name), path, previous)
+        if any(one.outcome != "checked" for one in known.values()):
+            # A dropped database and one without its files fail with the same SQLSTATE.
+            with self._connect() as queries:
+                names = list(list_databases(queries))
+        self._databases = {name: one for name, one in known.items() if name in names}
 
     @contextmanager
     def _connect(self, database: str | None = None) -> Iterator[Queries]:
@@ -137,9 +146,3 @@ class ServerChecks:
             yield Queries(session, TIMEOUT, self._cancel)
         finally:
             session.close()
-
-
-def _database_names(queries: Queries) -> Iterator[str]:
-    for (digits,) in queries.rows(DATABASES_QUERY):
-        with suppress(UnicodeDecodeError):
-            yield bytes.fromhex(digits).decode()

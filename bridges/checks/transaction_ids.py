@@ -20,7 +20,11 @@ FREEZE_MARGIN = 1.1
 """Factor by which the age can normally exceed autovacuum_freeze_max_age while VACUUM runs."""
 
 AGE_QUERY = """
-SELECT max(age(datfrozenxid)), current_setting('autovacuum_freeze_max_age')::int FROM pg_database"""
+SELECT max(age(datfrozenxid)), current_setting('autovacuum_freeze_max_age')::int
+  FROM pg_database WHERE datconnlimit <> -2"""
+"""An interrupted DROP DATABASE leaves an invalid database, with a connection limit of -2.
+PostgreSQL never freezes it, and ignores it in its wraparound limits.
+"""
 
 HOLDER_QUERY = """
 SELECT kind, name, age FROM (
@@ -61,9 +65,8 @@ def check_transaction_ids(queries: Queries) -> TransactionIds:
     ((age, freeze_max_age),) = queries.rows(AGE_QUERY)
     reserve = 3_000_000 if queries.version >= 14 else 1_000_000
     left = WRAPAROUND_AGE - reserve - age
-    step = next((one for one in STEPS_IN_MILLIONS if left < one * 10**6), None)
-    is_imminent = left < IMMINENT_COUNT
-    if step is None or not (is_imminent or age > freeze_max_age * FREEZE_MARGIN):
+    step = round_up_to_millions(left)
+    if step is None or not is_age_alarming(age, left, freeze_max_age):
         return TransactionIds()
     cause, remedy = _find_cause(queries, age)
     if left <= 0:
@@ -75,7 +78,17 @@ def check_transaction_ids(queries: Queries) -> TransactionIds:
         f"wraparound, because {cause}",
         remedy=remedy,
     )
-    return TransactionIds(risks=(risk,), is_imminent=is_imminent)
+    return TransactionIds(risks=(risk,), is_imminent=left < IMMINENT_COUNT)
+
+
+def round_up_to_millions(left: int) -> int | None:
+    """Return the first of `STEPS_IN_MILLIONS` above `left`, or None if more are left."""
+    return next((one for one in STEPS_IN_MILLIONS if left < one * 10**6), None)
+
+
+def is_age_alarming(age: int, left: int, freeze_max_age: int) -> bool:
+    """Return True if few IDs are left, or if autovacuum should have frozen the oldest one."""
+    return left < IMMINENT_COUNT or age > freeze_max_age * FREEZE_MARGIN
 
 
 def _find_cause(queries: Queries, age: int) -> tuple[str, str]:

@@ -92,4 +92,32 @@ def test_required_huge_pages_must_outlast_the_running_server(
         "shared_buffers": "16384",
         "block_size": "8192",
     }
-    assert bool(list(check_huge_pages(settings, tmp_path))) == is_missing
+    assert bool(list(check_huge_pages(settings, {}, tmp_path))) == is_missing
+
+
+@pytest.mark.parametrize(
+    ("in_files", "needed"),
+    [
+        ({}, 72),
+        ({"shared_buffers": "128MB"}, 72),
+        ({"shared_buffers": "2GB"}, 1047),
+        ({"shared_buffers": "262144"}, 1047),
+        ({"shared_buffers": "16MB"}, 9),
+        ({"shared_buffers": "much"}, 72),
+        ({"shared_buffers": "2GB", "huge_page_size": "1GB"}, 3),
+    ],
+)
+def test_pending_parameters_decide_the_number_of_huge_pages(tmp_path, in_files, needed):
+    for pool in (tmp_path / "hugepages-2048kB", tmp_path / "hugepages-1048576kB"):
+        pool.mkdir()
+        for name in ("nr", "surplus", "nr_overcommit"):
+            (pool / f"{name}_hugepages").write_text("0\n")
+    current = {
+        "huge_pages": "on",
+        "huge_page_size": "2048",
+        "shared_buffers": "16384",
+        "block_size": "8192",
+        "shared_memory_size": "143",
+    }
+    (risk,) = check_huge_pages(current, in_files, tmp_path)
+    assert f"at least {needed} huge pages" in risk.text

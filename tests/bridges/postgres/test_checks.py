@@ -7,7 +7,7 @@ import psycopg2
 import pytest
 
 from regnal.bridges.checks import bridge as checks_bridge
-from regnal.bridges.checks import collations, server
+from regnal.bridges.checks import collations, databases, huge_pages, multixacts, server
 from regnal.bridges.checks.bridge import ChecksBridge
 from regnal.bridges.checks.server import ServerChecks
 from regnal.bridges.postgres.process.run import CancelToken, find_binary
@@ -16,6 +16,7 @@ from regnal.messages.risks import RisksChecked
 from tests.bridges.postgres.recorder import START_PRIMARY, STOP_FAST, MemberHarness
 from tests.bridges.postgres.servers import connect, sql
 from tests.servers.postgres import needs_every_program
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.server
 
@@ -148,10 +149,147 @@ def test_wraparound_is_announced_and_then_reported_exactly(new_member):
         sql(member.options, "SELECT txid_current()")
 
 
+def test_invalid_database_has_no_age_and_no_collation(primary, checks):
+    sql(
+        primary.options,
+        "CREATE DATABASE dropped",
+        "UPDATE pg_database SET datconnlimit = -2, datfrozenxid = '2148483648',"
+        " datminmxid = '2148483648' WHERE datname = 'dropped'",
+    )
+    if sql(primary.options, "SELECT 1 FROM pg_settings WHERE name = 'archive_library'"):
+        sql(
+            primary.options,
+            "UPDATE pg_database SET datcollversion = '1' WHERE datname = 'dropped'",
+        )
+    assert (find_risks(checks), checks.transaction_ids.wraparound) == ({}, None)
+
+
+@needs_every_program
+def test_multixact_exhaustion_is_announced_and_then_reported_exactly(primary, checks):
+    primary.bridge.reconfigure(primary.with_parameters(max_prepared_transactions="1"))
+    primary.do(STOP_FAST, PostgresStopped)
+    primary.do(START_PRIMARY, PostgresStarted)
+    sql(primary.options, "CREATE TABLE t AS SELECT 1", "CREATE TABLE held AS SELECT 1")
+    sql(primary.options, "BEGIN", "TABLE held FOR SHARE", "PREPARE TRANSACTION 'left'")
+    ((version,),) = sql(primary.options, "SHOW server_version_num")
+    multixact = 2**31 - (3_000_000 if int(version) >= 140000 else 100) - 3
+    primary.do(STOP_FAST, PostgresStopped)
+    data = primary.options.data_dir
+    program = find_binary(primary.options, "pg_resetwal")
+    subprocess.run([program, "-m", f"{multixact},1", data], check=True)
+    segment = multixact >> (15 if int(version) >= 190000 else 16)
+    (data / f"pg_multixact/offsets/{segment:04X}").write_bytes(bytes(256 << 10))
+    primary.do(START_PRIMARY, PostgresStarted)
+    lock_twice = ("BEGIN", "TABLE t FOR SHARE", "SAVEPOINT s", "TABLE t FOR UPDATE")
+
+    for _ in range(3):
+        assert "fewer than 1 million" in find_risks(checks)["MULTIXACTS_LOW"]
+        run_in(primary, "postgres", *lock_twice, "COMMIT")
+
+    assert list(find_risks(checks)) == ["MULTIXACTS_EXHAUSTED"]
+    with pytest.raises(psycopg2.Error, match="wraparound"):
+        run_in(primary, "postgres", *lock_twice)
+    sql(primary.options, "INSERT INTO t VALUES (2)")
+    assert checks.transaction_ids.wraparound is None
+
+
+def test_multixact_members_are_counted_by_their_files(primary, checks, monkeypatch):
+    monkeypatch.setattr(multixacts, "MAX_MEMBERS", 1_000_100_000)
+    assert find_risks(checks) == {}
+    (primary.options.data_dir / "pg_multixact/members/0001").touch()
+    is_limited = sql(primary.options, "SHOW server_version_num") < [("190000",)]
+    text = find_risks(checks).get("MULTIXACTS_LOW", "")
+    assert ("1000 million multixact members" in text) == is_limited
+
+
+def test_database_whose_locale_is_missing_is_a_risk_until_it_is_dropped(
+    primary, checks
+):
+    sql(
+        primary.options,
+        "CREATE DATABASE app",
+        "UPDATE pg_database SET datctype = 'xx_XX.UTF-8' WHERE datname = 'app'",
+    )
+    assert find_risks(checks) == {
+        "DATABASE_REFUSED": "its PostgreSQL refuses connections to a database (app): "
+        "database locale is incompatible with operating system"
+    }
+    sql(primary.options, "DROP DATABASE app")
+    assert find_risks(checks) == {}
+
+
+def test_database_without_its_files_does_not_count_as_dropped(primary, checks):
+    sql(primary.options, "CREATE DATABASE app")
+    ((oid,),) = sql(
+        primary.options, "SELECT oid FROM pg_database WHERE datname = 'app'"
+    )
+    directory = primary.options.data_dir / "base" / str(oid)
+    sql(primary.options, "CHECKPOINT")
+    moved = directory.rename(directory.with_name("moved"))
+    assert list(find_risks(checks)) == ["DATABASE_REFUSED"]
+    moved.rename(directory)
+    assert find_risks(checks) == {}
+
+
+def test_database_that_is_dropped_during_a_round_is_ignored(
+    primary, checks, monkeypatch
+):
+    sql(primary.options, "CREATE DATABASE app")
+    connect_as_daemon = primary.bridge.server.connect
+
+    def drop_first(*arguments, database, **options):
+        if database == "app":
+            sql(primary.options, "DROP DATABASE app")
+        return connect_as_daemon(*arguments, database=database, **options)
+
+    monkeypatch.setattr(primary.bridge.server, "connect", drop_first)
+    assert find_risks(checks) == {}
+
+
+def test_database_that_does_not_admit_the_daemon_is_ignored(primary, checks):
+    sql(primary.options, "CREATE DATABASE app")
+    rules = primary.options.data_dir / "pg_hba.conf"
+    rules.write_text(
+        f"local app all reject\nhost app all all reject\n{rules.read_text()}"
+    )
+    sql(primary.options, "SELECT pg_reload_conf()")
+
+    def is_rejected() -> bool:
+        try:
+            connect(primary.options, "app").close()
+        except psycopg2.OperationalError:
+            return True
+        return False
+
+    wait_for("the reload", is_rejected)
+    assert (find_risks(checks), find_risks(checks)) == ({}, {})
+
+
+def test_database_that_cannot_be_checked_twice_in_a_row_is_a_risk(primary, checks):
+    sql(primary.options, "CREATE DATABASE app")
+    rename = "UPDATE pg_class SET relname = '{}' WHERE relname = '{}'"
+    run_in(primary, "app", rename.format("hidden", "pg_available_extensions"))
+    assert find_risks(checks) == {}
+    assert "(app)" in find_risks(checks)["DATABASE_UNCHECKED"]
+    run_in(primary, "app", rename.format("pg_available_extensions", "hidden"))
+    assert find_risks(checks) == {}
+
+
+def test_huge_pages_are_counted_for_the_pending_shared_buffers(
+    primary, checks, monkeypatch
+):
+    monkeypatch.setattr(huge_pages, "_read_default_size_kb", lambda: 2048)
+    monkeypatch.setattr(huge_pages, "_count_pages", lambda pool: 500)
+    sql(primary.options, "ALTER SYSTEM SET huge_pages = on")
+    assert find_risks(checks) == {}
+    sql(primary.options, "ALTER SYSTEM SET shared_buffers = '2GB'")
+    assert "at least 10" in find_risks(checks)["HUGE_PAGES_MISSING"]
+
+
 def test_checks_that_keep_failing_are_a_risk(primary, monkeypatch):
     monkeypatch.setattr(checks_bridge, "RETRY_INTERVAL", 0.05)
     monkeypatch.setattr(checks_bridge, "SETTLE_TIME", 0.05)
-    monkeypatch.setattr(server, "DATABASES_QUERY", "TABLE databases")
+    monkeypatch.setattr(databases, "DATABASES_QUERY", "TABLE databases")
     bridge = ChecksBridge(primary.bridge.server, (), primary.emitter, lambda: None)
     bridge.note_status(primary.observe())
     bridge.start()
@@ -162,7 +300,7 @@ def test_checks_that_keep_failing_are_a_risk(primary, monkeypatch):
     try:
         primary.emitter.wait_for(RisksChecked, is_unchecked, "the risk")
         before = len(primary.emitter.emitted)
-        monkeypatch.setattr(server, "DATABASES_QUERY", "SELECT WHERE false")
+        monkeypatch.setattr(databases, "DATABASES_QUERY", "SELECT WHERE false")
         primary.emitter.wait_for(
             RisksChecked, lambda one: not is_unchecked(one), "its end", before
         )
