@@ -9,7 +9,7 @@ import json
 import logging
 import queue
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 from urllib.parse import parse_qs
@@ -171,14 +171,19 @@ def parse_explain_query(query: str) -> tuple[str, str]:
 
 
 async def explain(
-    endpoint: ExplainEndpoint, incidents: JsonText, query: str
+    endpoint: ExplainEndpoint,
+    incidents: JsonText,
+    query: str,
+    others: Iterable[Mapping[str, Any]] = (),
 ) -> Response:
-    """Return the response to GET /explain. `incidents` is the body of GET /incidents."""
+    """Return the response to GET /explain. `incidents` is the body of GET /incidents, and
+    `others` has the incidents that the console knows from the other members.
+    """
     try:
         incident, output_format = parse_explain_query(query)
     except ValueError as error:
         return text(400, f"Bad parameters: {error}")
-    summary = _find_incident(incidents, incident)
+    summary = _find_incident([*json.loads(incidents), *others], incident)
     started_at = str(summary["began"]) if summary is not None else None
     result = await endpoint.generate(ExplainQuery(incident, output_format, started_at))
     # A report can fail during its incident, so a browser must reload an error too.
@@ -227,12 +232,14 @@ def describe_denial(rejection: Response) -> Response:
     )
 
 
-def _find_incident(incidents: JsonText, name: str) -> dict[str, Any] | None:
+def _find_incident(
+    incidents: Iterable[Mapping[str, Any]], name: str
+) -> dict[str, Any] | None:
     """Return the incident called `name`, if any. LATEST selects the newest incident
     that is more severe than a notice.
     """
-    for summary in json.loads(incidents):
+    for summary in incidents:
         is_latest = name == LATEST and summary["weight"] != "notice"
-        if is_latest or name in (summary["name"], *summary["includes"]):
+        if is_latest or name in (summary["name"], *summary.get("includes", ())):
             return dict(summary)
     return None

@@ -562,7 +562,9 @@ class RestRouter:
         if self._explainer is None:
             return text(503, "Explanations are not available on this member")
         incidents = self._served.incidents.document
-        return await explain(self._explainer, incidents, query)
+        details = {} if self._console is None else self._console.details(incidents)
+        others = details.get("cluster_incidents", ())
+        return await explain(self._explainer, incidents, query, others)
 
     def _reject(self, request: HttpRequest, status: int, why: str) -> None:
         rejected = RequestRejected(

@@ -1,5 +1,6 @@
 """GET and POST /incidents, and GET /explain."""
 
+import asyncio
 import contextlib
 import json
 import socket
@@ -25,6 +26,13 @@ from tests.bridges.http.api_harness import (
     primary,
     respond_with,
     serving,
+)
+from tests.regnal.console.clusters import (
+    FixedCluster,
+    cluster_view,
+    failover_record,
+    leader,
+    standby,
 )
 from tests.waiting import TIMEOUT
 
@@ -290,6 +298,20 @@ def test_explanation_is_canceled_when_the_daemon_stops(
         connection.request("GET", "/explain")
         assert fake_explainer.started.wait(TIMEOUT)
     assert fake_explainer.dropped.wait(TIMEOUT)
+
+
+def test_report_of_another_members_incident_starts_near_it_and_is_reloaded() -> None:
+    record = failover_record(settled=None)
+    cluster = FixedCluster(cluster_view(leader(), standby("pg2")))
+    cluster.bodies["pg2", "incidents"] = json.dumps([record])
+    asyncio.run(cluster.console.refresh_incidents())
+    with serving(
+        console=cluster.console,
+        explain=lambda query, canceled: ExplainResult(200, str(query.since).encode()),
+    ) as api:
+        response = api.request("GET", "/explain?incident=reign-7&format=html")
+    assert response.text == record["began"]
+    assert "refresh" in response.headers
 
 
 def test_explain_returns_503_without_a_backend(api: RunningApi) -> None:
