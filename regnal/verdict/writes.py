@@ -46,9 +46,10 @@ def _failsafe_writes(view: ClusterView) -> Writes:
     """Return whether a primary continues in failsafe mode, although the leader key is gone.
 
     It needs the consent of every member. A running Regnal standby that has given it queries
-    the primary, and publishes the result as its reason for staying out of the election.
+    the primary, and publishes the result as its reason for staying out of the election. The key
+    of a member that no longer responds to the others shows nothing.
     """
-    members = view.members
+    members = [one for one in view.members if not is_silent(view, one)]
     if any(one.problem == "PRIMARY_STILL_RUNS" and _streams(one) for one in members):
         return "accepted"
     if any(

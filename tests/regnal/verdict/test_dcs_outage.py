@@ -7,6 +7,7 @@ import pytest
 from regnal.bridges.dcs.interface import DCSUnavailable
 from regnal.console.source import REPORT_LIFETIME
 from regnal.messages.cluster import KnownMember, LeaderStatus
+from regnal.messages.contacts import UnreachableMember
 from regnal.verdict.writes import write_availability
 from tests.actors.builders import settings
 from tests.regnal.cli.ctl.runs import CONFIGURATION, Ctl
@@ -86,6 +87,9 @@ def test_a_primary_that_does_not_respond_leaves_the_state_unknown():
 
 
 IDLE = {"replication_state": None}
+ACCUSING = {
+    "unreachable": (UnreachableMember(name="pg3", failure="silent", error="timed out"),)
+}
 
 
 @pytest.mark.parametrize(
@@ -108,6 +112,14 @@ IDLE = {"replication_state": None}
             "unknown",
         ),
         ([standby("pg2")], "unknown"),
+        ([standby("pg2", **IDLE, **ACCUSING), standby("pg3")], "refused"),
+        (
+            [
+                standby("pg2", **ACCUSING),
+                standby("pg3", trouble="it waits", trouble_code="PRIMARY_STILL_RUNS"),
+            ],
+            "unknown",
+        ),
         ([leader(), standby("pg2", **IDLE)], "unknown"),
         ([standby("pg2", hlc=None, **IDLE)], "unknown"),
         ([standby("pg2", state="stopped", **IDLE)], "unknown"),
