@@ -17,7 +17,6 @@ _PART = re.compile(
     r"^( *)```(?P<language>\w*)\n(?P<text>.*?)^\1```$|^#+ (?P<heading>[^\n]+)$",
     re.M | re.S,
 )
-_MENTIONED = re.compile(r"(?<!`)`((?:regnal|regnalctl|make|pip|python) [^`\n]+)`")
 _BETWEEN_COMMANDS = frozenset({";", "&&", "||", "|", "&"})
 _SHELL_KEYWORDS = frozenset({"while", "do", "done", "export"})
 _OTHER_USER = ("runuser", "-u", "postgres", "--")
@@ -52,12 +51,6 @@ def blocks_under(page: str, heading: str, language: str = "sh") -> tuple[str, ..
     texts = tuple(block.text for block in found if block.heading == heading)
     assert texts, f"{page} has no {language} under {heading!r}"
     return texts
-
-
-def inline_commands(page: Path) -> Iterator[str]:
-    """Yield the project's commands that appear as inline code."""
-    for found in _MENTIONED.finditer(page.read_text(encoding="utf-8")):
-        yield found[1]
 
 
 def configurations(page: Path) -> list[dict[str, Any]]:

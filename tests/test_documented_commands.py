@@ -4,10 +4,9 @@ Regnal's commands are parsed by the real programs but not executed. `tests/manua
 executes them.
 """
 
-import contextlib
 import importlib.util
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from importlib.metadata import metadata
 from pathlib import Path
 from typing import Any
@@ -18,7 +17,8 @@ import yaml
 
 from regnal.cli.ctl.commands import ctl
 from regnal.cli.main import normalize_arguments, regnal
-from tests.pages import PAGES, ROOT, blocks, commands, inline_commands
+from tests import mentioned_commands
+from tests.pages import PAGES, ROOT, blocks, commands
 
 SOURCES = "/usr/src/regnal"
 """The path of the checkout in the manual's examples."""
@@ -81,6 +81,7 @@ UNITS = frozenset(
         "pgbouncer",
     }
 )
+DEPLOYMENT_FILES = ("deploy/prometheus/alerts.yml", "deploy/grafana/regnal.json")
 COMMANDS = tuple(
     pytest.param(command, id=f"{page.name}:{block.line} {' '.join(command)[:60]}")
     for page in PAGES
@@ -104,11 +105,39 @@ def test_documented_command_exists(command: tuple[str, ...]) -> None:
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_the_commands_that_a_page_mentions_exist(page: Path) -> None:
-    """Arguments may be omitted or be placeholders. The changelog combines commands."""
-    for text in inline_commands(page) if page.name != "changelog.md" else ():
-        for command in commands(text):
-            with contextlib.suppress(click.BadParameter):
-                check_command(command)
+    """The changelog combines commands, and names some that were removed."""
+    if page.name != "changelog.md":
+        assert find_mistakes(mentioned_commands.in_page(page)) == []
+
+
+@pytest.mark.parametrize("name", DEPLOYMENT_FILES)
+def test_the_commands_that_a_deployment_file_mentions_exist(name: str) -> None:
+    found = list(mentioned_commands.in_text((ROOT / name).read_text(encoding="utf-8")))
+    assert found
+    assert find_mistakes(found) == []
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("folder", mentioned_commands.SOURCE_FOLDERS)
+def test_the_commands_in_remedies_exist(folder: str) -> None:
+    files = mentioned_commands.source_files(folder)
+    found = {text for file in files for text in mentioned_commands.in_source(file)}
+    assert find_mistakes(sorted(found)) == []
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        'f"run `regnalctl reinit --wait` on {name}"',
+        'f"regnalctl edit-config{group} --sett ttl={ttl}, and wait"',
+        '"use `regnalctl list -f xml`"',
+        '"run regnalctl verdict --every"',
+        "suggested_command('roll', '--abandoned')",
+    ],
+)
+def test_mistake_in_a_remedy_is_detected(tmp_path: Path, statement: str) -> None:
+    (tmp_path / "module.py").write_text(f"remedy = {statement}")
+    assert find_mistakes(mentioned_commands.in_source(tmp_path / "module.py"))
 
 
 @pytest.mark.parametrize(
@@ -134,6 +163,40 @@ def test_nonexistent_command_is_detected(command: str) -> None:
         check_command(words)
 
 
+def find_mistakes(mentions: Iterable[str]) -> list[str]:
+    """Return each command line that cannot be run as it stands, with the reason."""
+    mistakes = []
+    for text in mentions:
+        for command in commands(text):
+            try:
+                check_command(command)
+            except (AssertionError, click.UsageError) as error:
+                if not is_excused(command, error):
+                    reason = getattr(error, "format_message", error.__str__)()
+                    mistakes.append(f"{text}: {reason}")
+    return mistakes
+
+
+def is_excused(command: tuple[str, ...], error: Exception) -> bool:
+    """A sentence may use a placeholder, or only name an option. It may also only name a
+    command, unless the reference says that the command needs no argument.
+    """
+    match error:
+        case click.MissingParameter() if len(command) == 2:
+            reference = (ROOT / "docs/regnalctl.md").read_text(encoding="utf-8")
+            return command[0] != "regnalctl" or f"| `{command[1]} CLUSTER" in reference
+        case click.UsageError(ctx=click.Context(command=click.Group(name=name))) if (
+            command == ("regnal", name)
+        ):
+            return True
+        case click.BadOptionUsage():
+            options = [one for one in command if one.startswith("-")]
+            return options == [command[-1]] == [error.option_name]
+        case click.BadParameter() if not isinstance(error, click.MissingParameter):
+            return any(one.isupper() and one in error.message for one in command)
+    return command[1:2] == (mentioned_commands.PLACEHOLDER,)
+
+
 def check_command(command: tuple[str, ...]) -> None:
     program, *arguments = command
     name = Path(program).name
@@ -152,7 +215,8 @@ def parse_regnal(arguments: list[str]) -> None:
 
 
 def parse_ctl(arguments: list[str]) -> None:
-    ctl(args=arguments, prog_name="regnalctl", standalone_mode=False)
+    status = ctl(args=arguments, prog_name="regnalctl", standalone_mode=False)
+    assert not status, f"it exits with status {status}"
 
 
 def check_make_target(arguments: list[str]) -> None:

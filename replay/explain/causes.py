@@ -144,7 +144,7 @@ CAUSES: Mapping[str, CauseDescription] = {
     "actor_failed": CauseDescription(
         "an actor in the daemon of {member} failed repeatedly",
         "the journal records the errors",
-        "this is a bug in Regnal; report it with the output of `regnal journal export`",
+        "this is a bug in Regnal; report it with the file from `regnal journal export -o FILE`",
     ),
     "leader_shut_down": CauseDescription(
         "the daemon of {member} was shut down",

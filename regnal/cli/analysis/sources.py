@@ -38,7 +38,7 @@ JOURNAL_DIR_VARIABLE = "REGNAL_JOURNAL_DIR"
 
 SOURCES_HELP = f"""\
 A PLACE is a member's journal directory or a parent of several, a bundle from
-`regnal journal export`, http(s)://HOST:PORT for the REST API of any member (the others
+`regnal journal export -o FILE`, http(s)://HOST:PORT for the REST API of any member (the others
 are discovered), or nats://HOST:PORT/CLUSTER for a stream. `explain` also accepts logs of
 Patroni, PostgreSQL and etcd (files, directories, or - for standard input). You can give
 several; the default is {JOURNAL_DIR_VARIABLE}, or else the journal of the member that -c

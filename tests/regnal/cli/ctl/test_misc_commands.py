@@ -45,7 +45,7 @@ def test_top_level_help_lists_every_command(tmp_path: Path) -> None:
         ["bogus"],
         ["list", "--bogus"],
         ["list", "-f", "bogus"],
-        ["restart"],
+        ["reinit"],
         pytest.param(["configure"], id="P-CTL-16: there is no such command"),
     ],
 )
