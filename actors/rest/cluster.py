@@ -9,6 +9,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from regnal.actors.rest.status import parse_object
+from regnal.actors.shared.config_changes import without_author
 from regnal.actors.shared.stale_status import for_display
 from regnal.messages.base import LSN, JsonText, format_lsn
 from regnal.messages.cluster import ClusterView, MemberView
@@ -161,4 +162,4 @@ def config_document(view: ClusterView) -> JsonText | None:
     """
     if view.config is None:
         return None
-    return json.dumps(parse_object(view.config))
+    return json.dumps(without_author(parse_object(view.config)))

@@ -18,6 +18,7 @@ from regnal.actors.rest.responses import (
 from regnal.actors.rest.state import ConfigWrite, RestState
 from regnal.actors.rest.status import parse_object
 from regnal.actors.rule_list import RuleResult
+from regnal.actors.shared.config_changes import with_author, without_author
 from regnal.actors.shared.saved_configuration import (
     with_current_records,
     without_outdated_records,
@@ -31,6 +32,7 @@ from regnal.messages.cluster import KeyRefused, KeyUnconfirmed, KeyWritten, Revi
 from regnal.messages.dcs_commands import ReadCluster, WriteConfig
 from regnal.messages.frozen import replace
 from regnal.messages.requests import (
+    Caller,
     ConfigPatchRequested,
     ConfigReplaceRequested,
     ReloadRequested,
@@ -64,7 +66,11 @@ def patch_the_configuration(
             rest, request_message.request, 503, "There is no config key to change"
         )
     write = ConfigWrite(
-        request_message.request, "{}", "PATCH", patch=request_message.document
+        request_message.request,
+        "{}",
+        "PATCH",
+        patch=request_message.document,
+        by=_name_of(request_message.caller),
     )
     return _merge(add_pending(rest, write), write, received_at)
 
@@ -81,8 +87,9 @@ def _merge(
         return finish_pending(
             rest, write.request, 503, "There is no config key to change"
         )
-    current = parse_object(view.config)
-    desired = merge(current, without_outdated_records(current, json.loads(write.patch)))
+    current = without_author(parse_object(view.config))
+    patch = without_author(json.loads(write.patch))
+    desired = merge(current, without_outdated_records(current, patch))
     merged = replace(write, document=json.dumps(desired), is_reading=False)
     if _canonical_json(desired) != _canonical_json(current):
         return _write(
@@ -141,16 +148,16 @@ def replace_the_configuration(
     """
     config = rest.cluster.config if rest.cluster is not None else None
     given = json.loads(request_message.document)
-    stored = parse_object(config or "{}")
-    desired = with_current_records(stored, given)
-    if config is not None and _canonical_json(parse_object(config)) == _canonical_json(
-        desired
-    ):
+    stored = without_author(parse_object(config or "{}"))
+    desired = with_current_records(stored, without_author(given))
+    if config is not None and _canonical_json(stored) == _canonical_json(desired):
         return RuleResult(
             rest, (json_response(request_message.request, request_message.document),)
         )
     document = request_message.document if desired == given else json.dumps(desired)
-    write = ConfigWrite(request_message.request, document, "PUT")
+    write = ConfigWrite(
+        request_message.request, document, "PUT", by=_name_of(request_message.caller)
+    )
     return _write(add_pending(rest, write), write, None, received_at.now)
 
 
@@ -159,13 +166,21 @@ def _write(
 ) -> RuleResult[RestState]:
     if _pauses_an_upgrade(rest, write):
         return finish_pending(rest, write.request, 409, PAUSE_DURING_UPGRADE)
+    document, view = json.loads(write.document), rest.cluster
+    if view is not None and view.config is not None:
+        stored = parse_object(view.config)
+        document = with_author(stored, document, view.config_revision, write.by)
     command = WriteConfig(
-        document=_compact(json.loads(write.document)),
+        document=_compact(document),
         if_revision=if_revision,
         deadline=now + _dcs_timeout(rest),
         request=write.request,
     )
     return RuleResult(rest, (command,), {"if_revision": if_revision})
+
+
+def _name_of(caller: Caller) -> str:
+    return "@".join(filter(None, (caller.username, caller.address)))
 
 
 def _pauses_an_upgrade(rest: RestState, write: ConfigWrite) -> bool:

@@ -41,6 +41,9 @@ class ConfigWrite:
     refused: int = 0
     """Number of attempts that failed because of a concurrent write."""
 
+    by: str = ""
+    """The caller, as the record of the change's author names it."""
+
     kind: Literal["config_write"] = "config_write"
 
 

@@ -475,5 +475,14 @@ CLUSTER: dict[str, Node] = {
             risk="If it is removed, a member with later commits can be rewound.",
         )
     ),
+    "last_change": Section(
+        others=Option(
+            Anything(),
+            description=(
+                "The author of the last change, for the event `configuration.changed`. "
+                "Regnal writes this section itself, and does not show it."
+            ),
+        )
+    ),
     "postgresql": DYNAMIC_POSTGRESQL,
 }

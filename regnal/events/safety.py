@@ -2,6 +2,8 @@
 
 from typing import ClassVar
 
+from pydantic import BaseModel, ConfigDict
+
 from regnal.events.base import Event, EventName
 from regnal.messages.base import Seconds
 
@@ -44,6 +46,23 @@ class PauseChanged(Event):
     paused: bool
 
 
+class SettingChange(BaseModel):
+    """A setting that was added, changed or removed. Secrets in its values are masked."""
+
+    model_config = ConfigDict(
+        frozen=True, defer_build=True, use_attribute_docstrings=True
+    )
+
+    setting: str
+    """The path of the setting, such as `postgresql.parameters.work_mem`."""
+
+    before: str | None
+    """The former value, in JSON unless it is a string, or null if there was none."""
+
+    after: str | None
+    """The new value, in the same format."""
+
+
 class ConfigurationChanged(Event):
     """The dynamic configuration in the DCS changed, other than by the records that Regnal keeps
     there, such as the progress of a roll.
@@ -60,6 +79,14 @@ class ConfigurationChanged(Event):
     """True if the `config` key was removed. The previous settings then remain in
     effect.
     """
+
+    by: str | None = None
+    """`USER@HOST` for `regnalctl edit-config`, and `USER@ADDRESS` or `ADDRESS` for the REST
+    API, as the client gave it. Null if the author is unknown.
+    """
+
+    changes: tuple[SettingChange, ...] | None = None
+    """The first 100 changed settings, or null if the former or the new ones are unknown."""
 
 
 class ConfigurationRejected(Event):

@@ -10,10 +10,6 @@ read.
 from typing import NamedTuple
 
 from regnal.actors.facts_update import update_facts_from_journal
-from regnal.actors.shared.bootstrap_end import BOOTSTRAP_END_KEY
-from regnal.actors.shared.pitr import RESTORE_KEY
-from regnal.actors.shared.roll import ROLL_KEY
-from regnal.actors.shared.upgrade import UPGRADE_KEY
 from regnal.events.base import Event
 from regnal.events.citus import CITUS_MESSAGES, citus_event
 from regnal.events.cloudevents import (
@@ -23,6 +19,7 @@ from regnal.events.cloudevents import (
     Reporter,
     cloud_event,
 )
+from regnal.events.from_configuration import configuration_events
 from regnal.events.from_postgres import (
     POSTGRES_MESSAGES,
     postgres_events,
@@ -68,19 +65,10 @@ from regnal.events.membership import (
     StoreLost,
 )
 from regnal.events.postgres import PostgresCrashed
-from regnal.events.safety import (
-    ConfigurationChanged,
-    ConfigurationRejected,
-    PauseChanged,
-)
+from regnal.events.safety import ConfigurationRejected
 from regnal.events.sites import CROSS_SITE_KIND, cross_site_event
 from regnal.events.tracing import TraceName
-from regnal.events.translator_state import (
-    TranslatorState,
-    changed_options,
-    is_paused,
-    parse_published_state,
-)
+from regnal.events.translator_state import TranslatorState, parse_published_state
 from regnal.events.unended_failovers import ending_events
 from regnal.messages import daemon, dcs_changes, incidents
 from regnal.messages.base import Message, kind_of
@@ -119,9 +107,6 @@ KINDS = frozenset(kind_of(word) for word in TRANSLATED_MESSAGES) | {CROSS_SITE_K
 """Kinds of the messages that produce events or change the state. Other messages need
 not be decoded.
 """
-
-_RECORD_KEYS = (ROLL_KEY, RESTORE_KEY, UPGRADE_KEY, BOOTSTRAP_END_KEY)
-"""The sections of the dynamic configuration in which Regnal records its own progress."""
 
 
 class Translation(NamedTuple):
@@ -210,7 +195,7 @@ def _draft_events(
         case dcs_changes.LeaderLost(previous=former):
             return memory, [lost_event(memory, former)]
         case dcs_changes.ConfigurationKeyChanged(removed=removed):
-            return _configuration_events(memory, removed=removed)
+            return configuration_events(memory, removed=removed)
         case dcs_changes.OwnMemberChanged(document=document):
             return _member_events(memory, document)
         case dcs_changes.MemberJoined(member=member):
@@ -277,26 +262,6 @@ def _draft_other_events(
     if from_request is not None:
         return from_request
     return postgres_events(memory, envelope.message, reporter)
-
-
-def _configuration_events(
-    memory: TranslatorState, *, removed: bool
-) -> tuple[TranslatorState, list[EventDraft]]:
-    before, after, revision = memory.config, None, None
-    if (cluster := memory.facts.cluster) is not None:
-        after = cluster.config
-        if cluster.config_revision is not None:
-            revision = str(cluster.config_revision) or None
-    keys = changed_options(before, after)
-    options = keys and tuple(key for key in keys if key not in _RECORD_KEYS)
-    changed = ConfigurationChanged(options=options, removed=removed)
-    drafts = [] if keys and not options else [EventDraft(changed, revision)]
-    if after is not None:
-        paused = is_paused(after)
-        if paused != is_paused(before):
-            drafts.append(EventDraft(PauseChanged(paused=paused), revision))
-    effective = before if after is None else after
-    return memory.model_copy(update={"config": effective}), drafts
 
 
 def _member_events(

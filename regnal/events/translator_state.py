@@ -26,7 +26,7 @@ from regnal.messages.base import (
     Timeline,
     WallTime,
 )
-from regnal.messages.cluster import ClusterView
+from regnal.messages.cluster import ClusterView, Revision
 
 MAXIMUM_INCIDENTS = 20
 MAXIMUM_REQUESTS = 50
@@ -238,6 +238,9 @@ class TranslatorState(StoredModel):
     config: JsonText | None = None
     """The last reported dynamic configuration, or None if there was none."""
 
+    config_read_as: Revision | None = None
+    """The last revision of the key that had this content, or None if it is unknown."""
+
     state: str | None = None
     role: str | None = None
     timeline: Timeline | None = None
@@ -328,6 +331,8 @@ class TranslatorState(StoredModel):
         changes: dict[str, object] = {}
         if not self.is_seen:
             changes |= {"is_seen": True, "config": view.config}  # not a change
+        if not self.is_seen or view.config == self.config:
+            changes["config_read_as"] = view.config_revision
         current = self.current_term
         if current is not None and current.leader != view.leader_name:
             changes["former"] = current.model_copy(update={"ended_at": now})
@@ -420,7 +425,7 @@ class PublishedState(NamedTuple):
 
 def parse_published_state(document: JsonText) -> PublishedState | None:
     """Parse the value of a member key. Return None if it lacks a valid state or role."""
-    content = _parse_object(document)
+    content = parse_object(document)
     state, role = content.get("state"), content.get("role")
     if not isinstance(state, str) or not isinstance(role, str):
         return None
@@ -428,27 +433,14 @@ def parse_published_state(document: JsonText) -> PublishedState | None:
     return PublishedState(state, role, timeline if isinstance(timeline, int) else None)
 
 
-def changed_options(
-    before: JsonText | None, after: JsonText | None
-) -> tuple[str, ...] | None:
-    """Return the top-level keys whose values differ between two documents, or None if
-    `after` is None.
-    """
-    if after is None:
-        return None
-    old, new = _parse_object(before), _parse_object(after)
-    names = sorted(old.keys() | new.keys())
-    return tuple(name for name in names if old.get(name) != new.get(name))
-
-
 def is_paused(config: JsonText | None) -> bool:
-    return _parse_object(config).get("pause") is True
+    return parse_object(config).get("pause") is True
 
 
 def configured_seconds(config: JsonText | None, name: str) -> Seconds | None:
     """Return an option of the dynamic configuration, or None if it is not a number."""
     try:
-        return float(str(_parse_object(config).get(name)))
+        return float(str(parse_object(config).get(name)))
     except ValueError:
         return None
 
@@ -468,7 +460,7 @@ def unreceived_wal(
     return max(0, change.position - promotion.lsn)
 
 
-def _parse_object(document: JsonText | None) -> dict[str, object]:
+def parse_object(document: JsonText | None) -> dict[str, object]:
     if document is None:
         return {}
     try:

@@ -6,6 +6,7 @@ values, which the DCS does not show.
 import json
 from typing import Any, NamedTuple
 
+from regnal.actors.shared.config_changes import without_author
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
 from regnal.bridges.schema.types import default_of
 from regnal.configuration.dynamic import dynamic_values
@@ -59,11 +60,13 @@ class ClusterSettings(NamedTuple):
 
 
 def dynamic_configuration(cluster: ClusterView) -> dict[str, Any] | None:
-    """Return the parsed `config` key, or None if it is missing or is not a JSON object."""
+    """Return the parsed `config` key without the record of its author, or None if it is missing
+    or is not a JSON object.
+    """
     if cluster.config is None:
         return None
     try:
         value = json.loads(cluster.config)
     except ValueError, RecursionError:
         return None
-    return value if isinstance(value, dict) else None
+    return without_author(value) if isinstance(value, dict) else None

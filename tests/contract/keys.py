@@ -22,6 +22,7 @@ KeyReader = Callable[[str], Mapping[str, str]]
 
 REGNAL_ONLY_FIELDS = {
     "hlc",
+    "last_change",
     "protocol",
     "detached",
     "timeline_start",

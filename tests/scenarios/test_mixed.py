@@ -7,10 +7,13 @@ import time
 from collections.abc import Callable, Iterator
 
 import pytest
+import urllib3
 
 from regnal.demo.cluster import DemoCluster, DemoMember
+from regnal.operations.operator import operator_name
 from tests.contract.product import find_patroni
-from tests.scenarios.conftest import PATRONI_COMPATIBLE_DCS
+from tests.regnal.events.subscriber import named, read_events
+from tests.scenarios.conftest import PATRONI_COMPATIBLE_DCS, only_with
 from tests.scenarios.journals import assert_hash_chains_intact
 from tests.servers.members import DCSControl, ScenarioCluster, running_cluster
 
@@ -80,6 +83,46 @@ def test_a_cluster_is_taken_over_member_by_member_and_given_back(
         assert cluster.regnal_members in (frozenset(), {m.name for m in mixed.members})
     assert mixed.writer.missing_rows() == []
     assert_hash_chains_intact(mixed.members)
+
+
+@only_with(dcs_name="etcd3")
+def test_change_of_a_setting_names_its_author_if_regnal_wrote_it(
+    mixed: ScenarioCluster,
+) -> None:
+    cluster, leader, members = mixed.cluster, mixed.leader(), mixed.replicas()
+    assert isinstance(cluster, MixedCluster)
+    for member in members:
+        cluster.change(member)
+    mixed.wait_until_healthy()
+
+    def expect(before: str | None, after: str, by: str | None) -> None:
+        change = {"setting": "postgresql.parameters.work_mem"}
+        change |= {"before": before, "after": after}
+
+        def authors() -> list[str | None]:
+            events = read_events({one.name: one.journal for one in members})
+            changed = named(events, "configuration.changed")
+            return [
+                one.data["by"] for one in changed if one.data["changes"] == [change]
+            ]
+
+        mixed.wait("the event of each Regnal member", lambda: len(authors()) == 2)
+        assert authors() == [by, by]
+        mixed.wait("Patroni", lambda: mixed.sql(leader, "SHOW work_mem") == [(after,)])
+
+    mixed.ctl("edit-config", "--force", "-p", "work_mem=5MB")
+    expect(None, "5MB", operator_name())
+    patronictl(mixed, "edit-config", "--force", "-p", "work_mem=6MB")
+    expect("5MB", "6MB", None)
+    for member, before, after, by in (
+        (members[0], "6MB", "7MB", "127.0.0.1"),
+        (leader, "7MB", "8MB", None),
+    ):
+        patch = {"postgresql": {"parameters": {"work_mem": after}}}
+        response = urllib3.request("PATCH", cluster.url(member, "config"), json=patch)
+        assert response.status == 200
+        expect(before, after, by)
+    assert "last_change" not in mixed.ctl("show-config")
 
 
 def patronictl(mixed: ScenarioCluster, *arguments: str) -> str:

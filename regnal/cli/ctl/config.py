@@ -6,6 +6,7 @@ import json
 
 import click
 
+from regnal.actors.shared.config_changes import with_author, without_author
 from regnal.actors.shared.saved_configuration import (
     with_current_records,
     without_outdated_records,
@@ -23,6 +24,7 @@ from regnal.cli.ctl.member_selection import cluster_argument, force_option, grou
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.table import yaml_text
 from regnal.configuration.tree import Document
+from regnal.operations.operator import operator_name
 from regnal.operations.settings import dynamic_configuration
 from regnal.runtime.dynamic_validation import dynamic_configuration_problems
 from regnal.runtime.dynamic_warnings import dynamic_configuration_warnings
@@ -117,13 +119,15 @@ def edit_config_command(
         after = set_values(after, settings, parameters)
     if not (settings or parameters or apply_file or replace_file):
         after = edit_in_editor(cluster.scope, before)
+    after = without_author(after)
     if after == before:
         click.echo("Not changed")
         return
     _reject_new_problems(before, after)
     if not quiet:
         show_diff(yaml_text(before), yaml_text(after))
-    document = json.dumps(after, separators=(",", ":"))
+    signed = with_author(before, after, view.config_revision, operator_name())
+    document = json.dumps(signed, separators=(",", ":"))
     for warning in dynamic_configuration_warnings(view.config, document, False):
         click.echo(f"Warning: {warning}", err=True)
     if not force:

@@ -7,7 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from regnal.actors.rest.cluster import config_document
 from regnal.actors.rest.config import MAX_PATCH_RETRIES, merge
+from regnal.actors.shared.config_changes import find_author, without_author
 from regnal.messages.base import Message
 from regnal.messages.cluster import (
     KeyRefused,
@@ -32,13 +34,29 @@ REFUSED = KeyRefused(key="config", request="r1")
 UNCONFIRMED = KeyUnconfirmed(key="config", error="timeout", request="r1")
 
 
+def settings_of(write: WriteConfig) -> dict[str, Any]:
+    return without_author(json.loads(write.document))
+
+
+@pytest.mark.parametrize("send", [patch, put])
+def test_author_is_stored_but_neither_shown_nor_a_reason_to_write(send) -> None:
+    body = '{"ttl": 20, "last_change": {"by": "somebody else"}}'
+    (write,) = leader(seen=WITH_CONFIG).receive(send(body)).of(WriteConfig)
+    author = find_author(json.loads(CONFIG), json.loads(write.document), 7)
+    assert author == "admin@10.1.0.99"
+
+    seen = cluster_observed("pg1", "pg2", config=write.document, config_revision=8)
+    assert json.loads(config_document(seen.view)) == settings_of(write)
+    assert not leader(seen=seen).receive(send('{"ttl": 20}')).of(WriteConfig)
+
+
 def test_patch_is_merged_and_written_conditionally() -> None:
     """REST-16, CFG-12: objects are merged, null removes, the rest replaces."""
     harness = leader(seen=WITH_CONFIG).receive(
         patch('{"ttl": 20, "postgresql": {"parameters": {"work_mem": null}}}')
     )
     (write,) = harness.of(WriteConfig)
-    assert json.loads(write.document) == {
+    assert settings_of(write) == {
         "ttl": 20,
         "postgresql": {"parameters": {"max_connections": 100}},
     }
@@ -115,7 +133,7 @@ def test_patch_preserves_concurrent_change(
     assert harness.of(ReadCluster)
     harness = harness.receive(NEWER)
     (write,) = harness.of(WriteConfig)
-    assert (json.loads(write.document), write.if_revision) == (written, 8)
+    assert (settings_of(write), write.if_revision) == (written, 8)
     assert responses(harness.receive(WRITTEN)) == [(200, json.dumps(written))]
 
 
@@ -137,7 +155,7 @@ def test_patch_fails_when_dcs_is_unreachable() -> None:
 def test_put_replaces_whatever_is_there() -> None:
     harness = leader(seen=WITH_CONFIG).receive(put('{"ttl": 25}'))
     (write,) = harness.of(WriteConfig)
-    assert (write.document, write.if_revision) == ('{"ttl":25}', None)
+    assert (settings_of(write), write.if_revision) == ({"ttl": 25}, None)
     assert responses(harness.receive(WRITTEN)) == [(200, '{"ttl": 25}')]
 
 
@@ -147,9 +165,9 @@ def test_put_preserves_restore_section() -> None:
     """
     restored = cluster_observed("pg1", config='{"ttl":30,"restore":{"timeline":3}}')
     (write,) = leader(seen=restored).receive(put('{"ttl": 25}')).of(WriteConfig)
-    assert json.loads(write.document) == {"ttl": 25, "restore": {"timeline": 3}}
+    assert settings_of(write) == {"ttl": 25, "restore": {"timeline": 3}}
     (write,) = leader(seen=restored).receive(put('{"restore": {}}')).of(WriteConfig)
-    assert write.document == '{"restore":{"timeline":3}}'
+    assert settings_of(write) == {"restore": {"timeline": 3}}
 
 
 @pytest.mark.parametrize("body", ['{"ttl": 25}', '{"ttl": 25, "upgrade": {}}'])
@@ -157,7 +175,7 @@ def test_put_preserves_upgrade_section(body: str) -> None:
     """UPG-06: without the section, a member with the old data could become the leader."""
     upgraded = cluster_observed("pg1", config='{"ttl":30,"upgrade":{"serial":3}}')
     (write,) = leader(seen=upgraded).receive(put(body)).of(WriteConfig)
-    assert json.loads(write.document) == {"ttl": 25, "upgrade": {"serial": 3}}
+    assert settings_of(write) == {"ttl": 25, "upgrade": {"serial": 3}}
 
 
 @pytest.mark.parametrize("method", [patch, put])

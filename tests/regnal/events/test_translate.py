@@ -1,5 +1,6 @@
 """Translation of journal messages into public events."""
 
+import json
 from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
@@ -8,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from regnal.actors.shared.config_changes import with_author
 from regnal.events.cloudevents import CloudEvent, Reporter
 from regnal.events.registry import EVENTS
 from regnal.events.tracing import root_id
@@ -632,6 +634,66 @@ def test_the_record_of_a_roll_is_no_change_of_the_configuration():
         messages += ClusterObserved(view=view), ConfigurationKeyChanged(removed=False)
     del messages[1]
     assert [one.data["options"] for one in translate_all(*messages)] == [["ttl"]]
+
+
+def change_configuration(*documents: dict) -> list[dict]:
+    """Return the events of a member that sees these documents at revisions 0, 1 and so on."""
+    messages: list[Message] = []
+    for revision, document in enumerate(documents):
+        update = {"config": json.dumps(document), "config_revision": revision}
+        messages.append(ClusterObserved(view=PG1.model_copy(update=update)))
+        messages += [ConfigurationKeyChanged(removed=False)] if revision else []
+    return [one.data for one in translate_all(*messages)]
+
+
+def test_change_names_its_author_and_the_former_value() -> None:
+    before = {"ttl": 30, "postgresql": {"parameters": {"work_mem": "4MB"}}}
+    after = {"postgresql": {"parameters": {"work_mem": "8MB", "jit": False}}}
+    (event,) = change_configuration(before, with_author(before, after, 0, "ann@db1"))
+    assert (event["by"], event["options"]) == ("ann@db1", ["postgresql", "ttl"])
+    assert [tuple(one.values()) for one in event["changes"]] == [
+        ("postgresql.parameters.jit", None, "false"),
+        ("postgresql.parameters.work_mem", "4MB", "8MB"),
+        ("ttl", "30", None),
+    ]
+
+
+def test_author_is_not_blamed_for_the_write_of_another_program() -> None:
+    first = {"ttl": 30}
+    anns = with_author(first, {"ttl": 40}, 0, "ann")
+    bobs = with_author(anns, {"ttl": 50}, 1, "bob")
+    edited, put_back = bobs | {"ttl": 60}, anns
+    events = change_configuration(first, anns, bobs, edited, put_back)
+    assert [one["by"] for one in events] == ["ann", "bob", None, None]
+    (seen_together,) = change_configuration(first, anns | {"loop_wait": 5})
+    assert seen_together["by"] is None
+
+
+def test_changed_secret_is_named_but_not_shown() -> None:
+    def configure(secret: str) -> dict:
+        parameters = {
+            "archive_command": f"copy --key {secret} %p",
+            "app.password": secret,
+            "app.source": f"host=a password={secret}",
+        }
+        return {"postgresql": {"parameters": parameters}, "secrets": {"a": secret}}
+
+    (event,) = change_configuration(configure("hunter2"), configure("hunter3"))
+    assert len(event["changes"]) == 4
+    assert "hunter" not in json.dumps(event)
+
+
+@pytest.mark.parametrize(
+    "odd",
+    [
+        {"last_change": 5, "a": {}},
+        {"last_change": {"by": 5}, "\ud800": "\ud800"},
+        {"a": json.loads('{"a":' * 2000 + "1" + "}" * 2000)},
+    ],
+)
+def test_any_document_in_the_dcs_gives_an_event(odd: dict) -> None:
+    (event,) = change_configuration({}, odd)
+    assert (event["by"], len(event["options"])) == (None, 1)
 
 
 def test_only_unexpected_postmaster_exit_is_published_as_crash() -> None:

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from regnal.actors.shared.config_changes import without_author
 from tests.regnal.cli.ctl.runs import Ctl, dcs_with, member_key
 from tests.servers.fake_member import FakeMember, ReceivedRequest, fake_members
 from tests.servers.memory_dcs import MemoryDCS
@@ -32,7 +33,7 @@ def members() -> Iterator[dict[str, FakeMember]]:
 
 
 def stored_config(dcs: MemoryDCS) -> Any:
-    return json.loads(dcs.value("config") or "null")
+    return without_author(json.loads(dcs.value("config") or "{}"))
 
 
 @pytest.mark.parametrize(
