@@ -17,21 +17,22 @@ async function poll() {
   if (state.listing) showClusters(state.listing);
 }
 
-function showClusters({ namespace, error, clusters }) {
+function showClusters({ namespace, error, missing, clusters }) {
   const isStale = Date.now() - state.at > STALE_AFTER;
   const rank = ({ overview }) => Object.keys(LEVELS).indexOf(overview.verdict.level);
   const sorted = clusters.toSorted((one, other) => rank(one) - rank(other));
   const troubled = clusters.filter((one) => one.overview.verdict.level !== "safe").length;
   const total = `${clusters.length} ${clusters.length === 1 ? "cluster" : "clusters"}`;
   let title = troubled ? `${troubled} of ${total} ${troubled === 1 ? "needs" : "need"} attention` : `${clusters.length} of ${total} ${clusters.length === 1 ? "is" : "are"} safe`;
-  if (!clusters.length) title = error ? "The clusters are unknown" : "The namespace has no clusters";
+  if (!clusters.length) title = error ? "The clusters are unknown" : missing.length ? "No cluster was found" : "The namespace has no clusters";
   if (isStale) title = "regnalctl does not respond: the state of the clusters is unknown";
+  const problems = [error, ...missing.map((name) => `The namespace ${namespace} has no cluster named ${name}.`)].filter(Boolean);
   document.title = title;
   document.body.classList.toggle("stale", isStale);
   setText($("namespace"), namespace);
-  $("verdict").className = isStale || error ? "unknown" : sorted[0]?.overview.verdict.level ?? "";
+  $("verdict").className = isStale || problems.length ? "unknown" : sorted[0]?.overview.verdict.level ?? "";
   setText($("verdict").querySelector("h1"), title);
-  setChildren($("verdict").querySelector("ul"), error ? [createElement("li", error, "critical")] : []);
+  setChildren($("verdict").querySelector("ul"), problems.map((one) => createElement("li", one, "critical")));
   const focused = document.activeElement?.getAttribute("href");
   setChildren($("clusters"), sorted.map(clusterCard));
   if (focused) $("clusters").querySelector(`[href="${CSS.escape(focused)}"]`)?.focus({ preventScroll: true });
