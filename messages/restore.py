@@ -55,6 +55,9 @@ class RestoreRecord:
     reached: str | None = None
     """The commit time of the last restored transaction, or None if it is not known yet."""
 
+    backup: str | None = None
+    """The label of the backup that was restored, or None if it is not recorded."""
+
     backup_ended: str | None = None
     """The end of the backup that was restored, or None if it is not recorded. It is later than
     `reached` if nothing was committed after the backup.

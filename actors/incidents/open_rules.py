@@ -17,6 +17,7 @@ from regnal.actors.incidents.state import (
     LastLeaderKey,
 )
 from regnal.actors.rule_list import RuleResult
+from regnal.actors.shared.pitr import parse_restore
 from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.messages.base import Instant, MemberName, Message, WallTime
 from regnal.messages.cluster import FailoverRequest
@@ -149,14 +150,24 @@ def _ended_term_key(state: Incidents, now: Instant) -> LastLeaderKey | None:
         former = state.key if gone_long else None
     if former is None:
         return None
-    unsettled = state.memory.unsettled
-    if former.is_restoring and any(one.what == "cluster_restored" for one in unsettled):
+    if former.is_restoring and _is_left_to_a_restore(state):
         return None
     incident = state.memory.find(term_incident_id(former.leader.revision))
     is_reported = (
         incident is not None and incident.leader is None and not incident.is_settled
     )
     return None if is_reported else former
+
+
+def _is_left_to_a_restore(state: Incidents) -> bool:
+    """Return True if a restore is, or may yet become, the incident in which the term ended."""
+    restore = parse_restore(state.cluster.config) if state.cluster else None
+    is_pending = restore is not None and not restore.is_accepted
+    return (
+        (is_pending and state.leader is None)
+        or state.context.accepted_restore is not None
+        or any(one.what == "cluster_restored" for one in state.memory.unsettled)
+    )
 
 
 def _was_planned(state: Incidents, former: LastLeaderKey) -> bool:

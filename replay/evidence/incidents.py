@@ -8,6 +8,7 @@ recovery from one.
 from collections.abc import Sequence
 from typing import Literal
 
+from regnal.actors.incidents.ids import operation_incident_id
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.frozen import frozen, replace
 from regnal.replay.evidence.evidence import Evidence, Timestamp
@@ -57,6 +58,9 @@ class DetectedIncident:
 
     member: MemberName
     """The affected member. For a leader change, this is the former leader."""
+
+    alias: str | None = None
+    """The ID that a restore has in journals that end before its acceptance, or None."""
 
     successor: MemberName | None = None
     outage: WriteOutage | None = None
@@ -242,10 +246,13 @@ def _from_outage(evidence: Evidence, outage: WriteOutage) -> DetectedIncident:
     name = f"write-{outage.member}-{outage.first_record or round(outage.started)}"
     if term is not None and kind in ("leader_changed", "leaderless"):
         name = term.name
-    if outage.successor and find_accepted_restore(evidence, outage):
-        kind = "cluster_restored"
+    alias = None
+    if outage.successor and (restore := find_accepted_restore(evidence, outage)):
+        kind, alias = "cluster_restored", name
+        name = operation_incident_id("cluster_restored", restore.began)
     return DetectedIncident(
         name=name,
+        alias=alias,
         kind=kind,
         severity="notice"
         if outage.is_planned and not _was_takeover_slow(evidence, outage)

@@ -300,6 +300,7 @@ class Investigation:
             term for term, owner in self._ended_terms.items() if owner == incident.name
         }
         names.update(self._recorded_ids.get(incident.name, ()))
+        names.update(filter(None, (incident.alias,)))
         return tuple(sorted(names - {incident.name}))
 
     def _acknowledged_by(self, incident: DetectedIncident) -> str | None:

@@ -9,6 +9,7 @@ from regnal.messages.lease import LeaderAcquired
 from regnal.messages.takeover import ReceivingStopped, TakeoverDeclined, TakeoverDue
 from regnal.replay.evidence.evidence import MemberEvent, Timestamp
 from regnal.replay.evidence.inferred_terms import KEY_EXPIRY_TOLERANCE
+from regnal.replay.evidence.restores import find_restore_steps
 from regnal.replay.explain.causes import REQUESTED_CAUSES
 from regnal.replay.explain.clauses import describe_blocker
 from regnal.replay.explain.findings import CauseAnalysis, CauseFinding, SourceRecord
@@ -71,7 +72,16 @@ def _generate_key_events(
     context: OutageContext, analysis: CauseAnalysis
 ) -> Iterator[_KeyEvent]:
     outage = context.outage
-    cause = _find_cause_event(context, analysis.root)
+    steps = find_restore_steps(context.evidence, outage)
+    for step, seen in steps.items():
+        priority = 2 if step in ("looking", "accepted") else 5
+        yield _KeyEvent(
+            priority,
+            seen.timestamp,
+            seen.content.record.host or seen.member,
+            describe_source_record(seen),
+        )
+    cause = None if steps else _find_cause_event(context, analysis.root)
     if cause is not None:
         yield cause
     if (stopped_at := find_end_of_slow_shutdown(context)) is not None:
@@ -125,6 +135,7 @@ def _generate_key_events(
         and term.ended is not None
         and term.ended <= context.end
         and not is_key_shown
+        and not steps
     ):
         text = START_DESCRIPTIONS["key"]
         since = term.ended - KEY_EXPIRY_TOLERANCE
@@ -134,7 +145,7 @@ def _generate_key_events(
     acquired = context.evidence.last(
         outage.started, context.end, LeaderAcquired, member=outage.successor
     )
-    if acquired is not None and outage.successor is not None:
+    if acquired is not None and outage.successor is not None and not steps:
         early = context.evidence.last(
             outage.started, acquired.timestamp, TakeoverDue, member=outage.successor
         )

@@ -252,9 +252,19 @@ UPGRADE_TEXTS: Mapping[str, str] = {
 """Descriptions of an upgrade record, keyed by its step."""
 
 
+_RESTORE_STEPS = {
+    "stopping": "stops the cluster",
+    "restoring": "fetches and recovers the backup",
+    "looking": "has recovered the data",
+    "accepting": "replaces the data directory",
+    "accepted": "is accepted",
+}
+
+
 def _describe_restore(data: Data) -> str:
     stored = data["stored"]
-    return f"the restore to {stored['to']} is at the step {stored.get('step')}"
+    step = _RESTORE_STEPS.get(stored.get("step"), "is in progress")
+    return f"the restore to {stored['to']} {step}"
 
 
 def _describe_upgrade(data: Data) -> str:

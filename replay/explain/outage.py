@@ -33,6 +33,7 @@ from regnal.replay.explain.outage_bounds import (
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.report import POLLED, Outage, Phase, PhaseCode
 from regnal.replay.explain.report_builder import SLOW_SHUTDOWN, build_phases
+from regnal.replay.explain.restores import find_restore_phases
 from regnal.replay.explain.upgrades import find_upgrade_phases
 
 DETECTION_TYPES = (
@@ -170,7 +171,8 @@ def _has_spared_sessions(context: OutageContext) -> bool:
 
 def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
     """Return the consecutive phases: detection, decision, promotion, commit wait and
-    `clients_back`. An upgrade has its own phases instead of the first.
+    `clients_back`. An upgrade has its own phases instead of the first, and a restore instead of
+    the first three.
 
     There are none if the journals do not show whether a member took over, or when the
     outage can have begun, and none for a smart shutdown or for overlapping primaries.
@@ -183,6 +185,26 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
     ):
         return ()
     started = min(context.writes_ended, measure_outage(context).since)
+    end = context.end
+    if ends := find_restore_phases(context):
+        ends["startup"] = end, "until PostgreSQL accepted writes with the restored data"
+    else:
+        ends = _find_election_phases(context, started)
+    sequel = context.outage.sequel
+    if sequel is not None:
+        what = "commits completed" if sequel.is_over else "the primary's record ends"
+        ends["commit_wait"] = sequel.until, f"from then until {what}"
+    streaming_at = _find_streaming_time(context)
+    if streaming_at is not None and (sequel is None or sequel.until < streaming_at):
+        what = "until a standby streamed again, as the leader saw it"
+        ends["clients_back"] = streaming_at, what
+    # If both primaries overlapped briefly, the next one's start precedes the end of writes.
+    return build_phases(min(started, end), ends)
+
+
+def _find_election_phases(
+    context: OutageContext, started: Timestamp
+) -> dict[PhaseCode, tuple[Timestamp, str]]:
     end = context.end
     noticed = min(max(_find_detection_time(context), started), end)
     among = " with a journal" if context.outage.unrecorded else ""
@@ -225,16 +247,7 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
             end,
             "until PostgreSQL accepted writes again, under the same lease",
         )
-    sequel = context.outage.sequel
-    if sequel is not None:
-        what = "commits completed" if sequel.is_over else "the primary's record ends"
-        ends["commit_wait"] = sequel.until, f"from then until {what}"
-    streaming_at = _find_streaming_time(context)
-    if streaming_at is not None and (sequel is None or sequel.until < streaming_at):
-        what = "until a standby streamed again, as the leader saw it"
-        ends["clients_back"] = streaming_at, what
-    # If both primaries overlapped briefly, the next one's start precedes the end of writes.
-    return build_phases(min(started, end), ends)
+    return ends
 
 
 def find_end_of_slow_shutdown(context: OutageContext) -> Timestamp | None:

@@ -51,7 +51,10 @@ def build_outage_report(inputs: ReportInput) -> Story:
             inputs.records,
             _find_root_messages(inputs, context),
         ),
-        candidates=list_candidates(context),
+        # Only the host of a restore may lead after it.
+        candidates=()
+        if inputs.incident.kind == "cluster_restored"
+        else list_candidates(context),
         advice=collect_advice(advice_input),
     )
     explained = explain_incident(inputs.evidence, inputs.incident, inputs.analysis)

@@ -1,4 +1,4 @@
-"""Say who restored the cluster, to which point, and what was set aside."""
+"""Say who restored the cluster, from which backup, to which point, and in which phases."""
 
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -8,10 +8,11 @@ from regnal.messages.base import MemberName
 from regnal.messages.restore import RestoreRecord
 from regnal.replay.evidence.decoding import RestoreRecorded
 from regnal.replay.evidence.evidence import Evidence, Timestamp
+from regnal.replay.evidence.restores import find_restore_steps
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain import symptoms
 from regnal.replay.explain.outage_context import OutageContext
-from regnal.replay.explain.report import Trouble
+from regnal.replay.explain.report import PhaseCode, Trouble
 
 
 def find_restore_request(context: OutageContext) -> symptoms.RestoreRequest | None:
@@ -42,7 +43,51 @@ def describe_restore(record: RestoreRecord) -> str:
         if record.from_scratch
         else f"the old data were set aside as {record.kept}"
     )
-    return f"{record.by} restored it to {record.to} on {record.host}, and {kept}"
+    source = _describe_backup(record)
+    return (
+        f"{record.by} restored it to {record.to} on {record.host}{source}, and {kept}"
+    )
+
+
+def _describe_backup(record: RestoreRecord) -> str:
+    if record.backup is not None:
+        return f" from the backup {record.backup}"
+    if record.backup_ended is not None:
+        return f" from the backup that ended at {record.backup_ended}"
+    return ""
+
+
+def find_restore_phases(
+    context: OutageContext,
+) -> dict[PhaseCode, tuple[Timestamp, str]]:
+    """Return the end and the description of each phase of an accepted restore, until its data
+    could be started. The recovery is one of them only if the cluster was stopped for it.
+    """
+    steps = find_restore_steps(context.evidence, context.outage)
+    ends: dict[PhaseCode, tuple[Timestamp, str]] = {}
+    if "accepted" not in steps:
+        return ends
+    at = context.writes_ended
+    for span in context.evidence.overlapping(
+        context.member, "postgres", "stopping", at, at
+    ):
+        if span.until is not None:
+            ends["shutdown"] = (
+                span.until,
+                f"until PostgreSQL on {context.member} had stopped",
+            )
+    if "restoring" in steps and "looking" in steps:
+        ends["recovery"] = (
+            steps["looking"].timestamp,
+            "until the backup was recovered to the target",
+        )
+        if "accepting" in steps:
+            ends["inspection"] = (
+                steps["accepting"].timestamp,
+                "until the data were accepted",
+            )
+    ends["swap"] = steps["accepted"].timestamp, "until the data directory was replaced"
+    return {code: (min(end, context.end), what) for code, (end, what) in ends.items()}
 
 
 def describe_last_restore(evidence: Evidence) -> str:

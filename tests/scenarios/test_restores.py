@@ -4,6 +4,8 @@
 tool and a mode.
 """
 
+import json
+import re
 import signal
 import subprocess
 
@@ -12,6 +14,7 @@ import pytest
 from regnal.bridges.postgres.pgdata.recovery_settings import RELOADABLE_ARCHIVE_SINCE
 from regnal.demo.cluster import SCOPE, Amend
 from regnal.journal.restores import read_steps
+from tests.regnal.events.subscriber import read_events
 from tests.scenarios.conftest import only_with
 from tests.scenarios.restores import (
     DroppedTable,
@@ -49,9 +52,15 @@ def modify(archived: Archive) -> Amend:
     return archived.amend
 
 
+def _announced(cluster: ScenarioCluster) -> set[str]:
+    events = read_events({one.name: one.journal for one in cluster.members})
+    return {one.data["incident"] for one in events if "incident" in one.data}
+
+
 @synchronous_with_pgbackrest
 def test_a_dropped_table_is_back_on_all_members(cluster: ScenarioCluster) -> None:
     dropped, leader = DroppedTable(cluster), cluster.leader()
+    earlier, announced = incidents(cluster), _announced(cluster)
     plan = run_restore(leader, "--to", dropped.target_time, "--dry-run")
     assert "WAL files since then are available" in plan
     assert cluster.cluster.leader() is leader
@@ -77,6 +86,16 @@ def test_a_dropped_table_is_back_on_all_members(cluster: ScenarioCluster) -> Non
     assert "the cluster was restored" in report, report
     assert "committed transactions lost" in report, report
     assert f"restore on {leader.name}" in cluster.ctl("incidents", "--all")
+    (name,) = set(re.findall(r"restore-[0-9a-f]{8}", done))
+    assert report.startswith(f"{name}:"), report
+    assert incidents(cluster) - earlier == {name}
+    assert _announced(cluster) - announced == {name}
+    (backup,) = re.findall(r"from the backup \S+", plan)
+    assert backup in report, report
+    story = json.loads(cluster.ctl("explain", name, "--format", "json"))
+    phases = ["shutdown", "recovery", "inspection", "swap", "startup"]
+    assert [one["code"] for one in story["phases"]][:5] == phases
+    assert not story["candidates"]
     steps = [one.action for one in read_steps(leader.journal)]
     assert steps == ["stop_cluster", "recover", "promote", "swap", "accept", "finish"]
 

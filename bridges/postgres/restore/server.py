@@ -135,6 +135,10 @@ class RestoredServer:
         return str(state["to"]) if "needs" in state else None
 
     @property
+    def backup_label(self) -> str | None:
+        return self._state.get("backup")
+
+    @property
     def backup_ended(self) -> str | None:
         """End time of the fetched backup, or None if the source is a data directory
         that an earlier restore kept.
@@ -275,6 +279,7 @@ class RestoredServer:
             to=description,
             end=end,
             needs=needs,
+            backup=route.backup.label,
             backup_ended=route.backup.ended.isoformat(),
             **({"follow": lineage.timeline} if follows else {}),
         )

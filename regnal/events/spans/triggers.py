@@ -16,6 +16,7 @@ from regnal.messages.cluster import ClusterObserved, StoreAnswered, StoreUnreach
 from regnal.messages.dcs_changes import StoreBack, StoreLost
 from regnal.messages.envelope import Envelope
 from regnal.messages.frozen import replace
+from regnal.messages.terms import SAME_TERM_WINDOW
 
 MAXIMUM_TEXT = 500
 """Maximum number of characters of a response body that are stored as the span's error."""
@@ -226,7 +227,8 @@ def _handle_restore(
     spans += tracker.record_symptom(envelope, "restore", is_fresh=False)
     segment = tracker.segment
     segment.incident = opened.incident
-    if not opened.includes and not segment.ordinal:
+    is_key_just_gone = envelope.at - opened.began_at < SAME_TERM_WINDOW
+    if is_key_just_gone and not opened.includes and not segment.ordinal:
         segment.ending = None  # The term continues if the key is back at once.
     return spans
 

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import psycopg2
 
+from regnal.actors.incidents.ids import operation_incident_id
 from regnal.actors.shared.restore_steps import (
     Action,
 )
@@ -275,6 +276,7 @@ def _promote(
         **_identify_systems(host),
         timeline=server.prepare_for_swap(),
         reached=committed.isoformat() if committed else record.reached,
+        backup=server.backup_label,
         backup_ended=server.backup_ended,
     )
 
@@ -330,6 +332,9 @@ def _await_cluster(
     notify(f"{log_timestamp()} {state}. Make a new backup now")
     if (advice := host.local.advice_after_restore) is not None:
         notify(advice)
+    if not record.from_scratch:  # That precedes the journals, and is no incident.
+        name = operation_incident_id("cluster_restored", record.began)
+        notify(f"This is {name}; see `{suggested_command('explain', name)}`")
     kept = host.kept(record)
     if record.host == host.member and path_exists(kept):
         parts = "".join(

@@ -408,7 +408,12 @@ def _recover(
         )
     # A recovery to the end of the archive abandons no part of the history.
     reached = committed.isoformat() if committed and target is not None else None
-    return host.update_record(record, reached=reached, backup_ended=server.backup_ended)
+    return host.update_record(
+        record,
+        reached=reached,
+        backup=server.backup_label,
+        backup_ended=server.backup_ended,
+    )
 
 
 def _read_without_leader(host: RestoreHost) -> ClusterView:

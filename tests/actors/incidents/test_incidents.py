@@ -191,11 +191,11 @@ def test_a_request_that_is_cleared_with_the_change_still_counts() -> None:
     assert incidents(harness)["reign-10"].weight == "notice"
 
 
-@pytest.mark.parametrize("later", ['{"restore": {"step": "stopping"}}', "{}"])
-def test_cluster_restore_is_only_a_notice(later: str) -> None:
+def test_term_that_a_restore_ended_is_a_notice_once_that_is_canceled() -> None:
     harness = standby(held_by(None, config='{"restore": {"step": "stopping"}}'))
-    harness = harness.receive(held_by(None, config=later))
     harness = harness.receive(WAKE, at=100.0 + SAME_TERM_WINDOW)
+    assert not incidents(harness)
+    harness = harness.receive(held_by(None, config="{}"), at=200.0)
     assert incidents(harness)["reign-10"].weight == "notice"
 
 
@@ -216,6 +216,8 @@ def test_accepted_restore_is_one_incident(accepted_at: float, led_after: float) 
     (incident,) = incidents(harness).values()
     assert (incident.what, incident.member) == ("cluster_restored", "pg2")
     assert "ann@db2" in incident.text
+    opened = [one for one in harness.all_emitted if isinstance(one, IncidentOpened)]
+    assert [one.incident for one in opened] == [incident.name]
     assert not any(isinstance(one, SuccessorNoted) for one in harness.all_emitted)
 
 

@@ -5,7 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from regnal.actors.incidents.ids import operation_incident_id
 from regnal.journal.restores import RESTORES_FILE, JournaledStep, append_step
+from regnal.replay.evidence.incidents import find_incidents
+from regnal.replay.explain.outage import split_into_phases
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.restores import find_restore_request, note_restore_steps
 from tests.replay.explain.test_cause_rules import three_members
@@ -40,6 +43,38 @@ def test_outcome_is_that_of_the_restore_that_stopped_the_cluster(
     request = find_restore_request(OutageContext(scenario.evidence(), scenario.gap()))
     assert request is not None
     assert all(part in request.detail for part in ("ann@db1", "name:x", text))
+
+
+@pytest.mark.parametrize(
+    ("steps", "phases"),
+    [
+        ({49.9: "looking"}, {"shutdown": 0.9, "swap": 29}),
+        (
+            {49.9: "stopping", 52: "restoring", 60: "looking"},
+            {"shutdown": 0.9, "recovery": 9, "inspection": 19, "swap": 1},
+        ),
+    ],
+    ids=["the cluster ran during the recovery", "it was stopped first"],
+)
+def test_accepted_restore_has_its_own_name_and_phases(
+    steps: dict[float, str], phases: dict[str, float]
+) -> None:
+    scenario = three_members().mark("pg1", 50.0, "election/stop_for_a_restore")
+    scenario.lane("pg1", "postgres", 50.1, "stopping")
+    scenario.lane("pg1", "postgres", 51.0, "absent")
+    for at, step in (steps | {79: "accepting", 80: "accepted"}).items():
+        stored = RECORD | {"step": step, "backup": "20270109F"}
+        scenario.mark("pg1", at, "restore_recorded", stored=stored)
+    scenario.leads("pg1", 90.0)
+    context = OutageContext(scenario.evidence(), scenario.gap())
+    found = {one.code: one.seconds for one in split_into_phases(context)}
+    assert list(found)[: len(phases) + 1] == [*phases, "startup"]
+    assert {code: found[code] for code in phases} == pytest.approx(phases, abs=0.01)
+    request = find_restore_request(context)
+    assert request is not None
+    assert "from the backup 20270109F" in request.detail
+    names = [one.name for one in find_incidents(context.evidence) if one.outage]
+    assert names == [operation_incident_id("cluster_restored", "2")]
 
 
 def test_torn_line_hides_no_later_step(tmp_path: Path) -> None:
