@@ -2,7 +2,7 @@
 
 Only one member stores an incident's diagnosis, and an acknowledgment may have reached only one.
 The last list of each member is therefore kept while that member does not respond. A member with
-news makes the others retrieve it, because nobody may open their pages until it has stopped.
+news makes the others retrieve it, because their pages may be opened only after it has stopped.
 """
 
 import asyncio
@@ -125,7 +125,8 @@ class MemberIncidents:
         others = _other_regnal_members(view, own_name)
         if view.members and not others and not self._own:
             return "Patroni records promotions, but no incidents."
-        expected = {one.name for one in (*others, *absent_members(view, settings))}
+        expected = {one.name for one in others}
+        expected |= {one.name for one in absent_members(view, settings)}
         missing = sorted(expected - {*self._fetched, own_name})
         if not view.members:
             gap = "Could not retrieve the incidents, because no member is registered."
