@@ -121,7 +121,7 @@ def test_pending_restart_is_reported_with_the_command_to_run(
     merged = source.merged_with("{}")
     finding = next(one for one in findings_of(cluster, merged) if one.subject == "pg2")
     assert finding.remedy.startswith(
-        f"regnalctl restart {merged.document['scope']} pg2 --pending"
+        f"regnalctl roll {merged.document['scope']} restart --pending"
     )
 
 
