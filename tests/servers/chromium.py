@@ -5,6 +5,7 @@ import json
 import os
 import re
 import shutil
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -37,6 +38,14 @@ QUIET_FLAGS = (
     "--hide-scrollbars",
 )
 """Flags that disable all background activity."""
+
+
+SELECT_ANY_CERTIFICATE = {
+    "profile.content_settings.exceptions.auto_select_certificate": {
+        "https://*,*": {"setting": {"filters": [{}]}}
+    }
+}
+"""Preferences that replace the dialog in which a user selects the client certificate."""
 
 
 def browser_skip_reason() -> str | None:
@@ -197,10 +206,28 @@ def pdf_page_count(pdf: bytes) -> int:
     return len(re.findall(rb"/Type\s*/Page\b(?!s)", pdf))
 
 
+def install_certificates(
+    directory: Path, authority: Path, client: Path | None = None
+) -> None:
+    """Make the browser with this profile directory trust an authority, and give it a client
+    certificate in PKCS #12 format, without a password.
+    """
+    store = directory / ".pki" / "nssdb"
+    store.mkdir(parents=True)
+    commands = [
+        ("certutil", "-N", "--empty-password"),
+        ("certutil", "-A", "-n", "authority", "-t", "C,,", "-i", authority),
+        *([("pk12util", "-i", client, "-W", "")] if client else []),
+    ]
+    for command in commands:
+        subprocess.run([*command, "-d", f"sql:{store}"], check=True)
+
+
 @contextmanager
 def chromium(directory: Path) -> Iterator[Browser]:
-    """Start a browser with an empty profile in `directory`."""
+    """Start a browser with an empty profile in `directory`, which is also its home."""
     options = ChromeOptions()
+    options.add_experimental_option("prefs", SELECT_ANY_CERTIFICATE)
     for argument in (*QUIET_FLAGS, f"--user-data-dir={directory}"):
         options.add_argument(argument)
     if os.geteuid() == 0:
@@ -208,7 +235,9 @@ def chromium(directory: Path) -> Iterator[Browser]:
     options.set_capability(
         "goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"}
     )
-    driver = Chrome(options=options, service=Service(shutil.which("chromedriver")))
+    environment = os.environ | {"HOME": str(directory)}
+    service = Service(shutil.which("chromedriver"), env=environment)
+    driver = Chrome(options=options, service=service)
     try:
         browser = Browser(driver)
         browser.size(1280, 900)

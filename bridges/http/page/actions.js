@@ -48,7 +48,7 @@ function addressed(overview, method, body) {
   const recipient = { "Regnal-Cluster": encodeURIComponent(clusterName(overview)), "Regnal-Member": encodeURIComponent(overview.name) };
   return { method, body: JSON.stringify(body), headers: { "Content-Type": "application/json", ...recipient } };
 }
-const patch = (overview, body) => request("/config", addressed(overview, "PATCH", body));
+const patch = (overview, body) => request("/config", { ...addressed(overview, "PATCH", body), signal: AbortSignal.timeout(REPLY_TIMEOUT) });
 
 /* A dialog describes its action for the state in `overview`, and can stay open while that changes. */
 async function sendIfUnchanged(overview, method, path, body) {
@@ -125,10 +125,10 @@ async function changeLeader(overview, action, leader) {
   confirmAction(title, "Checking which members can take over…", null);
   $("action-go").disabled = true;
   const dialog = dialogCount;
-  const members = await fetchCandidates();
+  const { members, failure } = await fetchCandidates();
   if (!$("action").open || dialog !== dialogCount) return;
   if (!members) {
-    if (state.authorized) return setText($("action-text"), "Could not find out which members can take over. Check that this browser is allowed to make changes.");
+    if (state.authorized) return setText($("action-text"), `Could not find out which members can take over: ${failure}`);
     $("action").close();
     signIn(() => changeLeader(overview, action, leader));
     return;
@@ -190,11 +190,17 @@ function cancelSchedule(overview) {
 }
 
 async function acknowledge(names) {
-  setText($("acknowledge-result"), "");
+  showAcknowledgment("Acknowledging…");
   const reply = await fetchReply("/incidents", addressed(state.overview, "POST", { acknowledge: names }));
+  if ([200, 401].includes(reply?.status)) showAcknowledgment("");
+  else showAcknowledgment(describeFailedAcknowledgment(reply), { isError: true });
   if (reply?.status === 401) signIn(() => acknowledge(names));
-  else if (reply?.status !== 200) setText($("acknowledge-result"), describeFailedAcknowledgment(reply));
   poll();
+}
+
+function showAcknowledgment(text, { isError = false } = {}) {
+  setText($("acknowledge-result"), text);
+  $("acknowledge-result").classList.toggle("bad-word", isError);
 }
 
 function describeFailedAcknowledgment(reply) {

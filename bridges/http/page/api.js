@@ -4,7 +4,7 @@ const PROBE_INTERVAL = 5000;  // milliseconds between probes of all members
 const PROBE_LIFETIME = 20000; // milliseconds for which the result of a probe counts
 const SLOTS_INTERVAL = 10000; // milliseconds between requests for the replication slots
 const PASS_INTERVAL = 10000;  // milliseconds between renewals of the cookie for reports, which a restart invalidates
-const REPLY_TIMEOUT = 10000;  // milliseconds for which a sign-in or an acknowledgment waits for the response
+const REPLY_TIMEOUT = 10000;  // milliseconds for which the page waits for a request that normally completes at once
 const OVERVIEW_INCIDENTS = 10;
 const MAX_EVENTS = 12;
 const OPENING_MINUTES = 60; // the longest period that the chart shows until the user chooses one
@@ -118,15 +118,13 @@ async function loadTrends() {
 /* A member journals each request that it denies, so the page does not repeat one by itself. */
 const mayReadProtected = () => state.authorized && !state.forbidden && !BASE;
 
-/* Return the verdicts on a switchover at this moment, or null if the request failed. */
+/* Return the verdicts on a switchover at this moment as `members`, or else the reason as `failure`. */
 async function fetchCandidates() {
-  try {
-    const { members, slots } = await fetchDocument("/candidates");
-    state.slots = { lags: slots, at: Date.now() };
-    return members;
-  } catch (error) {
-    return null;
-  }
+  const reply = await fetchReply("/candidates");
+  if (reply?.status !== 200) return { failure: reply?.text ?? `${state.overview.name} does not respond.` };
+  const { members, slots } = JSON.parse(reply.text);
+  state.slots = { lags: slots, at: Date.now() };
+  return { members };
 }
 
 /* Follow this member's event stream. Each event triggers an immediate poll. */

@@ -38,12 +38,13 @@ function describeLoss({ loss, cause, what, member, leader }) {
 }
 
 /* Return the URL of an incident's report, or null if no member can explain the incident.
-   A member reads the journals of all, so its page needs no access to another member. */
+   A member reads the journals of all that are in the DCS, so its page needs no access to another member. */
 function reportAddress(incident) {
   const path = `/explain?${new URLSearchParams({ incident: incident.name, format: "html" })}`;
-  if (!BASE) return ownAddress(path);
-  const member = state.overview.cluster.members.find((one) => incident.known_to?.includes(one.name));
-  return member ? memberAddress(member, path) : null;
+  const witness = state.overview.cluster.members.find((one) => incident.known_to?.includes(one.name));
+  if (BASE) return witness ? memberAddress(witness, path) : null;
+  const isOwn = incident.known_to?.includes(state.overview.name) ?? true;
+  return isOwn || witness ? ownAddress(path) : null;
 }
 
 function acknowledgeButton(names) {

@@ -129,7 +129,9 @@ def test_reports_and_events_require_the_rest_api_credentials() -> None:
     with running_server(BasicCredentials("operator", "secret")) as port:
         assert request(port, "GET", "/explain")[0] == 401
         assert request(port, "GET", "/events")[0] == 401
+        assert request(port, "GET", "/access")[0] == 401
         credentials_header = {"Authorization": "Basic b3BlcmF0b3I6c2VjcmV0"}
+        assert request(port, "GET", "/access", credentials_header)[0] == 200
         assert (
             request(port, "GET", "/explain?format=text", credentials_header)[0] == 200
         )
