@@ -18,6 +18,7 @@ const ownAddress = (path) => location.origin + (location.pathname.match(/^(.*?)\
 const state = {
   credentials: null, passAskedAt: 0, authorized: true, forbidden: false, streaming: false, overview: null, at: 0, clockOffset: 0,
   forecast: null, probeResults: new Map(), probedAt: 0, slots: null, slotsAskedAt: 0, trends: null, minutes: null,
+  absence: null, // the response of `regnalctl ui` if it no longer has the cluster
 };
 
 /* An observer is read-only, and its page has no buttons. */
@@ -51,7 +52,7 @@ async function fetchReply(path, options) {
 
 async function fetchDocument(path) {
   const response = await request(path, { signal: AbortSignal.timeout(STALE_AFTER) });
-  if (!response.ok) throw new Error(`status ${response.status}`);
+  if (!response.ok) throw Object.assign(new Error(await response.text()), { status: response.status });
   return response.json();
 }
 
@@ -62,14 +63,16 @@ async function poll() {
     const before = state.overview;
     state.overview = await fetchDocument("/overview");
     state.at = Date.now();
+    state.absence = null;
     if (isObserver() && !recentForecast()) recordProbe(state.overview.answers, state.at);
     if (state.forecast && state.forecast.leader !== (leaderOf(state.overview)?.name ?? null)) state.probedAt = 0;
     if (before && before.verdict.leader_loss !== state.overview.verdict.leader_loss) state.probedAt = 0;
   } catch (error) {
-    // The page shows the age of the data.
+    // After any other error, the page shows the age of the data.
+    state.absence = BASE && error.status === 404 ? error.message : null;
   }
   if (state.overview) show(state.overview);
-  showFreshness(state.at, state.streaming ? "Live" : "Every 2 s");
+  showFreshness(state.absence ? Date.now() : state.at, state.streaming ? "Live" : "Every 2 s");
 }
 
 /* Store the results of a probe, with the time of each member's last response. */

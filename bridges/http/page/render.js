@@ -4,7 +4,7 @@ const DEFAULT_TAGS = { nofailover: false, failover_priority: 1, nosync: false, s
 
 function show(overview) {
   const stale = staleness(overview);
-  const title = stale ? `${stale}: the state of the cluster is unknown` : headline(overview, recentProbe);
+  const title = state.absence ?? (stale ? `${stale}: the state of the cluster is unknown` : headline(overview, recentProbe));
   const staleNote = createElement("li", `The data below is stale${BASE ? "" : "; open the page of another member"}.`, "critical");
   document.title = `${clusterTitle(overview)}: ${title}`;
   document.body.classList.toggle("stale", stale !== null);
@@ -31,6 +31,7 @@ const dcsAge = (overview) => (typeof overview.store_age === "number" ? overview.
 
 /* Return why all data on the page is stale, or null if it is current. */
 function staleness(overview) {
+  if (state.absence) return state.absence;
   if (Date.now() - state.at > STALE_AFTER) return `${overview.name} does not respond`;
   if (overview.heartbeat_age > overview.ttl) return `The daemon of ${overview.name} is stalled`;
   return null;
