@@ -8,6 +8,7 @@ from tests.servers.postgres import postgres_programs
 
 def link_programs(directory: Path) -> Path:
     """Create and return a `bin_dir` with links to the installed programs."""
+    assert directory.name != "bin", "the server would look for its files beside it"
     directory.mkdir()
     for program in postgres_programs().iterdir():
         (directory / program.name).symlink_to(program)
