@@ -64,7 +64,8 @@ def find_author(
 def _compare(before: Any, after: Any, path: SettingPath) -> Iterator[SettingPath]:
     if before == after:
         return
-    old, new = ({} if one is _ABSENT else one for one in (before, after))
+    old = {} if before is _ABSENT else before
+    new = {} if after is _ABSENT else after
     are_sections = isinstance(old, Mapping) and isinstance(new, Mapping)
     if not are_sections or old == new or len(path) == MAX_DEPTH:
         yield path

@@ -40,7 +40,7 @@ def settings_of(write: WriteConfig) -> dict[str, Any]:
 
 @pytest.mark.parametrize("send", [patch, put])
 def test_author_is_stored_but_neither_shown_nor_a_reason_to_write(send) -> None:
-    body = '{"ttl": 20, "last_change": {"by": "somebody else"}}'
+    body = '{"ttl": 20, "last_change": {"by": "bob"}}'
     (write,) = leader(seen=WITH_CONFIG).receive(send(body)).of(WriteConfig)
     author = find_author(json.loads(CONFIG), json.loads(write.document), 7)
     assert author == "admin@10.1.0.99"
