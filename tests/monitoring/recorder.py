@@ -22,6 +22,7 @@ class Recorder:
         self.targets = list(members)
         self._cluster = cluster
         self._metrics = set(re.findall(r"\w+", ALERTS.read_text()))
+        self._http = urllib3.PoolManager(maxsize=2, timeout=4, retries=False)
         self._scrapes = []
         self._checkpoints = []
         self._times = {0.0: 0}
@@ -32,6 +33,7 @@ class Recorder:
         self._thread = threading.Thread(target=self._run)
 
     def __enter__(self):
+        self._scrapes += [self._scrape()] * (60 // SCRAPE_SECONDS)
         self._thread.start()
         return self
 
@@ -43,7 +45,7 @@ class Recorder:
         """Return the member's metrics, or an empty text if it does not respond."""
         url = self._cluster.url(member, "metrics")
         try:
-            return urllib3.request("GET", url, timeout=4, retries=False).data.decode()
+            return self._http.request("GET", url).data.decode()
         except urllib3.exceptions.HTTPError:
             return ""
 

@@ -183,7 +183,7 @@ def firewall_keeps_prometheus_from_the_leader(lab, recorder, pg1, pg2, pg3):
     [
         down(
             "is down; NO_SUCCESSOR (cluster); NO_WRITES (pg1); "
-            "TOO_FEW_SYNCHRONOUS_STANDBYS (synchronous mode); COMMITS_BLOCKED (pg1); "
+            "TOO_FEW_SYNCHRONOUS_STANDBYS (synchronous mode); COMMITS_WAIT (pg1); "
             "MEMBER_ABSENT (pg2); MEMBER_ABSENT (pg3)"
         )
     ],
@@ -194,7 +194,8 @@ def strict_mode_blocks_commits(lab, recorder, pg1, pg2, pg3):
     lab.cluster.stop_daemon(pg2)
     lab.cluster.stop_daemon(pg3)
     recorder.wait_for("NO_WRITES", pg1)
-    recorder.wait_for("NO_SUCCESSOR", pg1)
+    for name in ("pg2", "pg3"):
+        recorder.wait_for(f'"MEMBER_ABSENT",level="warning",subject="{name}"', pg1)
     recorder.hold(LONG)
     _recover(lab, recorder)
 

@@ -13,6 +13,9 @@ from tests.servers.minor_updates import install_minor_update, link_programs
 
 pytestmark = [pytest.mark.server, pytest.mark.slow, needs_namespaces, needs_promtool]
 
+PROGRAMS = "programs"
+"""In a directory named `bin`, a server would look for its libraries next to that."""
+
 QUIET_MINUTES = 35
 """The time between two tasks. It stands for days, because a routine alert would have fired."""
 
@@ -20,7 +23,9 @@ QUIET_MINUTES = 35
 def test_routine_work_raises_no_alert_and_its_repetition_restarts_nothing():
     def modify(member, document):
         document["bootstrap"]["dcs"]["failsafe_mode"] = True
-        document["postgresql"]["bin_dir"] = str(link_programs(member.directory / "bin"))
+        document["postgresql"]["bin_dir"] = str(
+            link_programs(member.directory / PROGRAMS)
+        )
 
     with running_lab(modify=modify, synchronous=True, member_count=4) as lab:
         scenario = lab.scenario
@@ -68,7 +73,7 @@ class Script:
         self._ctl("pause", "--wait")
         for member in {*self._lab.cluster.members, self.new}:
             if member.name not in self.installed:
-                _, version = install_minor_update(member.directory / "bin")
+                _, version = install_minor_update(member.directory / PROGRAMS)
                 self.installed[member.name] = version
         self._ctl("resume", "--wait")
         self._ctl("roll", "restart", "--pending", "--force")
