@@ -29,9 +29,6 @@ from regnal.messages.diverged_wal import DivergedWal
 from regnal.messages.host import DiskSpace
 from regnal.messages.reasons import Reason
 
-VERSION_CHANGE = "server_version"
-"""The name in `pending_restart_reason` of a minor release that is installed but does not run."""
-
 
 class WalSender(Value):
     """A row of pg_stat_replication; positions may be NULL there."""
