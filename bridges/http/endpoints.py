@@ -239,7 +239,7 @@ _GET: Mapping[str, Endpoint] = {
             400: _BAD_PARAMETER,
             404: "There is no such incident.",
             500: "The report could not be generated.",
-            503: "Another explanation is in progress, or there is no journal.",
+            503: "Too many clients wait for a report, or there is no journal.",
         },
         {
             "incident": typed("string", "The incident's name.", default="latest"),
