@@ -9,7 +9,7 @@ import json
 import logging
 import queue
 import threading
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 from urllib.parse import parse_qs
@@ -171,7 +171,7 @@ def parse_explain_query(query: str) -> tuple[str, str]:
 
 
 async def explain(
-    endpoint: ExplainEndpoint,
+    generate: Callable[[ExplainQuery], Awaitable[ExplainResult]],
     incidents: JsonText,
     query: str,
     others: Iterable[Mapping[str, Any]] = (),
@@ -185,10 +185,10 @@ async def explain(
         return text(400, f"Bad parameters: {error}")
     summary = _find_incident([*json.loads(incidents), *others], incident)
     started_at = str(summary["began"]) if summary is not None else None
-    result = await endpoint.generate(ExplainQuery(incident, output_format, started_at))
+    result = await generate(ExplainQuery(incident, output_format, started_at))
     # A report can fail during its incident, so a browser must reload an error too.
     is_ongoing = summary is not None and not summary["settled"]
-    should_reload = output_format == "html" and (is_ongoing or result is BUSY)
+    should_reload = output_format == "html" and (is_ongoing or result == BUSY)
     headers = (("Refresh", str(REFRESH_INTERVAL)),) if should_reload else ()
     if result.status != 200:
         return Response(result.status, result.body, headers=headers)

@@ -564,7 +564,7 @@ class RestRouter:
         incidents = self._served.incidents.document
         details = {} if self._console is None else self._console.details(incidents)
         others = details.get("cluster_incidents", ())
-        return await explain(self._explainer, incidents, query, others)
+        return await explain(self._explainer.generate, incidents, query, others)
 
     def _reject(self, request: HttpRequest, status: int, why: str) -> None:
         rejected = RequestRejected(

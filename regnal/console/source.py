@@ -74,7 +74,7 @@ class ClusterConsole:
     ) -> None:
         """`facts` must be fast and thread-safe. Only its settings, lease, phase, DCS snapshot
         and DCS reachability are used. `write_blocker` gives `Observations.dcs_write_blocker`.
-        `read_dcs` raises DCSUnavailable if it fails, and is called only while a page is open.
+        `read_dcs` raises DCSUnavailable if it fails, and is called only by `details`.
         """
         self._probe = DCSProbe(read_dcs, clock) if read_dcs else None
         self._write_blocker = write_blocker

@@ -42,7 +42,7 @@ function describeLoss({ loss, cause, what, member, leader }) {
 function reportAddress(incident) {
   const path = `/explain?${new URLSearchParams({ incident: incident.name, format: "html" })}`;
   const witness = state.overview.cluster.members.find((one) => incident.known_to?.includes(one.name));
-  if (BASE) return witness ? memberAddress(witness, path) : null;
+  if (BASE) return witness ? (state.credentials ? ownAddress(path) : memberAddress(witness, path)) : null;
   const isOwn = incident.known_to?.includes(state.overview.name) ?? true;
   return isOwn || witness ? ownAddress(path) : null;
 }

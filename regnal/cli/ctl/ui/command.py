@@ -109,4 +109,5 @@ def serving_console(
             server.start()
         except UnusableOptions as error:
             raise click.ClickException(str(error)) from error
+        server.submit(namespace.collect_diagnoses())
         yield server.port

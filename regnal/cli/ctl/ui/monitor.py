@@ -3,6 +3,7 @@
 import json
 import logging
 import threading
+from math import inf
 from typing import Any
 
 from regnal.actors.facts import Facts
@@ -24,13 +25,18 @@ from regnal.operations.errors import CommandError
 logger = logging.getLogger(__name__)
 
 READ_INTERVAL: Seconds = 2.0
+DIAGNOSIS_TIME: Seconds = 300.0
+"""The time after a change of leader in which the incidents are fetched without an open page.
+Only one member stores the diagnosis, and it may stop before a page is opened.
+"""
+
 READER = "regnalctl"
 """The name under which the pages show this program."""
 
 
 class ClusterMonitor:
     """One cluster or Citus group, whether Regnal or Patroni manages it. A thread reads its keys; the
-    members are queried only while a page is open.
+    members are queried only while a page is open, and after a change of leader.
     """
 
     def __init__(self, scope: str, dcs: ClusterDCSClient, fetch: Fetch) -> None:
@@ -40,6 +46,7 @@ class ClusterMonitor:
         self._probe = DCSProbe(dcs.read, boottime)
         self._write_blocker: str | None = None
         self._alarms_due_at: Instant = 0.0
+        self._leader_changed_at: Instant = -inf
         self.console = ClusterConsole(
             lambda: self.facts,
             fetch,
@@ -61,9 +68,8 @@ class ClusterMonitor:
 
     @property
     def is_missing(self) -> bool:
-        """True if the DCS responds and has no such cluster: it was removed, or never existed."""
-        facts = self.facts
-        view = facts.cluster if facts.store_lost_at is None else None
+        """True if the last snapshot has no such cluster: it was removed, or never existed."""
+        view = self._facts.cluster
         if view is None or view.members or view.leader:
             return False
         return view.initialize is None and view.config is None
@@ -125,9 +131,9 @@ class ClusterMonitor:
             if line.at is not None
         ]
 
-    async def refresh_incidents(self) -> None:
-        """Query the members for their incidents, unless that was done recently."""
-        await self.console.refresh_incidents()
+    @property
+    def awaits_diagnosis(self) -> bool:
+        return boottime() < self._leader_changed_at + DIAGNOSIS_TIME
 
     def _run(self) -> None:
         while not self._stopping.is_set():
@@ -150,8 +156,11 @@ class ClusterMonitor:
             # The members also keep their previous settings.
             settings = self._facts.settings or cluster_settings(self.scope, None)
             self._error = f"The dynamic configuration is invalid: {error}"
+        before = self._facts.cluster
         self._facts = Facts(member="", settings=settings, cluster=view)
         self._read_at = now = boottime()
+        if before is not None and before.leader_name != view.leader_name:
+            self._leader_changed_at = now
         if now >= self._alarms_due_at:
             self._alarms_due_at = now + settings.loop_wait
             self._write_blocker = self._dcs.find_write_blocker()

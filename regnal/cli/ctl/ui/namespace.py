@@ -1,10 +1,12 @@
 """Find the clusters in a DCS namespace, and keep a monitor running for each one."""
 
+import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 
 from regnal.cli.ctl.session import CtlSession
 from regnal.cli.ctl.ui.monitor import ClusterMonitor
+from regnal.console.source import SURVEY_LIFETIME
 from regnal.console.survey import member_fetcher
 from regnal.messages.identity import cluster_name
 from regnal.operations.errors import CommandError
@@ -56,6 +58,13 @@ class Namespace:
                 "clusters to show on the command line."
             )
         self._monitor(clusters[:MAX_CLUSTERS])
+
+    async def collect_diagnoses(self) -> None:
+        """Fetch the incidents of the clusters whose leader has changed, until canceled."""
+        while True:
+            due = (one for one in self.monitors.values() if one.awaits_diagnosis)
+            await asyncio.gather(*(one.console.refresh_incidents() for one in due))
+            await asyncio.sleep(SURVEY_LIFETIME)
 
     def close(self) -> None:
         self._monitor([])

@@ -1,8 +1,8 @@
 """The HTTP endpoints of `regnalctl ui`.
 
 `/` lists the clusters, and `/clusters/SCOPE/` has the same page and documents as a
-member (`/clusters/SCOPE%2FGROUP/` for a Citus group).
- Requests that change a cluster are rejected unless actions are allowed. They then
+member (`/clusters/SCOPE%2FGROUP/` for a Citus group). Reports, and requests that
+change a cluster, are rejected unless actions are allowed. They then
 need the console's own account, and are sent to a member with the credentials of
 regnalctl, which never reach the browser.
 """
@@ -11,6 +11,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Coroutine
+from dataclasses import replace
 from typing import Any
 from urllib.parse import unquote
 
@@ -31,6 +32,7 @@ from regnal.bridges.http.responses import Response, ResponseFormat, text
 from regnal.bridges.schema.addresses import is_loopback
 from regnal.cli.ctl.ui.monitor import ClusterMonitor
 from regnal.cli.ctl.ui.namespace import Namespace
+from regnal.cli.ctl.ui.reports import relay_report
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import MemberView
 from regnal.operations.rest_client import MemberUnreachable, Method, RestClient
@@ -89,7 +91,7 @@ class ConsoleApplication:
                 monitor = self._namespace.monitors.get(scope)
                 if monitor is None or monitor.is_missing:
                     return text(404, self._describe_absence(scope))
-                if is_safe and name not in ("access", "candidates"):
+                if is_safe and name not in ("access", "candidates", "explain"):
                     return await self._read(monitor, name, query)
                 return await self._act(monitor, name, request)
             case _:
@@ -134,14 +136,14 @@ class ConsoleApplication:
                 await await_incidents(monitor.console)
                 return json_document(self._overview(monitor))
             case "incidents":
-                await monitor.refresh_incidents()
+                await monitor.console.refresh_incidents()
                 return json_document(monitor.incidents())
             case "trends":
                 return await respond_to_console(monitor.console, name, query)
             case "forecast":
                 response, _ = await asyncio.gather(
                     respond_to_console(monitor.console, name, query),
-                    monitor.refresh_incidents(),
+                    monitor.console.refresh_incidents(),
                 )
                 return response
             case _:
@@ -152,11 +154,15 @@ class ConsoleApplication:
     ) -> Response:
         if self._members is None:
             return text(403, READ_ONLY)
-        rejection = await self._access.check(request)
+        query = request.target.partition("?")[2]
+        as_on_a_member = replace(request, target=f"/{name}?{query}")
+        rejection = await self._access.check(as_on_a_member)
         if rejection is not None:
             return rejection
         if (request.method, name) == ("GET", "access"):
-            return text(200, "Access is granted")
+            return self._access.confirm(request)
+        if (request.method, name) == ("GET", "explain"):
+            return await relay_report(self._members, monitor, query)
         if (request.method, name) == ("GET", "candidates"):
             return json_document(await monitor.console.candidates())
         method = ACTIONS.get((request.method, name))

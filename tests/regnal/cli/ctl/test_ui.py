@@ -187,6 +187,53 @@ def test_misspelled_or_removed_cluster_is_missing_and_has_no_verdict(
         overview = ("GET", "/clusters/demo/overview")
         wait_for("the removal", lambda: console.request(*overview).status == 404)
         assert console.request(*overview).text.endswith("has no cluster named demo")
+        console.stores["demo"].broken = DCSUnavailable("timed out")
+        monitor = console.namespace.monitors["demo"]
+        wait_for("the failed read", lambda: monitor.facts.store_lost_at)
+        assert console.request("GET", "/clusters").document["clusters"] == []
+
+
+def _report_an_incident(console: Console) -> None:
+    """Make n2 a Regnal member that has diagnosed a failover."""
+    incident = {
+        "name": "reign-7",
+        "what": "reign_ended",
+        "weight": "outage",
+        "open": True,
+        "began": "2027-01-09T03:00:00+00:00",
+        "settled": "2027-01-09T03:00:30+00:00",
+        "cause": "host_lost",
+        "change": "automatic",
+    }
+    member = console.members["n2"]
+    member.responses["GET /incidents"] = (200, json.dumps([incident]))
+    key = member_key("n2", api_url=member.url, hlc="1.0")
+    console.stores["demo"].put("members/n2", key)
+
+
+def test_diagnosis_is_kept_although_no_page_was_open(tmp_path: Path) -> None:
+    with running(tmp_path) as console:
+        _report_an_incident(console)
+        console.stores["demo"].put("leader", "n2")
+        monitor = console.namespace.monitors["demo"]
+        wait_for("the diagnosis", lambda: monitor.console.incidents.merged)
+        console.stores["demo"].delete("members/n2")
+        wait_for("the read", lambda: monitor.facts.cluster.member("n2") is None)
+        assert console.overview("demo")["cluster_incidents"][0]["cause"] == "host_lost"
+
+
+def test_signed_in_browser_gets_a_report_with_its_cookie(tmp_path: Path) -> None:
+    query = "explain?incident=reign-7&format=html"
+    report = ("GET", f"/clusters/demo/{query}")
+    with running(tmp_path, ACCOUNT) as console:
+        _report_an_incident(console)
+        console.members["n2"].responses[f"GET /{query}"] = (200, "<h1>Report</h1>")
+        wait_for("the incident", lambda: console.overview("demo")["cluster_incidents"])
+        assert console.request(*report).status == 401
+        access = console.request("GET", "/clusters/demo/access", **SIGNED_IN)
+        cookie = {"Cookie": access.headers["set-cookie"].partition(";")[0]}
+        assert console.request(*report, **cookie).text == "<h1>Report</h1>"
+        assert console.request(*SWITCHOVER, **cookie).status == 401
 
 
 def test_action_goes_to_a_member_that_responds(tmp_path: Path) -> None:
