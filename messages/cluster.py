@@ -45,6 +45,9 @@ _BLOCKING_OBSTACLES: tuple[Obstacle, ...] = (
 )
 """The obstacles with which no client can connect or commit. Any other leaves that open."""
 
+DATABASE_REFUSED = "DATABASE_REFUSED"
+"""The code of the risk that a member refuses connections to a database."""
+
 VERSION_CHANGE = "server_version"
 """The name in `pending_restart_reason` of a minor release that is installed but does not run."""
 
@@ -242,10 +245,20 @@ class MemberView(Value):
     """The unparsed value of the member key."""
 
     @property
+    def refuses_a_database(self) -> bool:
+        """Return True if the member's checks found that, as on a host without a locale."""
+        return any(risk.code == DATABASE_REFUSED for risk in self.risks)
+
+    @property
+    def is_last_choice(self) -> bool:
+        """Return True if the member's host does not suit the databases."""
+        return self.other_collations is not None or self.refuses_a_database
+
+    @property
     def is_impaired(self) -> bool:
         """Return True if the member should lead only if no equal member can."""
         is_unfit = self.refuses_clients or self.disk_full or self.replay_stalled
-        return is_unfit or self.other_collations is not None
+        return is_unfit or self.is_last_choice
 
     @property
     def is_running(self) -> bool:

@@ -80,6 +80,11 @@ SENTENCES = {
     "CANDIDATE_REFUSES_CLIENTS": "{member} has as much WAL as {best}, but refuses every new session",
     "CANDIDATE_REPLAY_STALLED": "{member} has as much WAL as {best}, but does not replay it",
     "CANDIDATE_OTHER_COLLATIONS": "{member} has as much WAL as {best}, but has other collations",
+    "CANDIDATE_REFUSES_A_DATABASE": "{member} has as much WAL as {best}, but refuses connections to a database",
+    "CANDIDATE_CANNOT_SERVE": (
+        "{member} refuses connections to a database, as for a missing locale; to consent, name "
+        "it as the candidate and add --accept-collations, or accept_collations in the REST API"
+    ),
     "CANDIDATE_NEEDS_CONSENT": (
         "{member} has other collations than the databases ({collations}), so its indexes "
         "would be corrupted until they are rebuilt; to consent, name it as the candidate and "

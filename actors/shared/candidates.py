@@ -48,6 +48,7 @@ EQUAL_WAL_VERDICTS = (
     "CANDIDATE_REFUSES_CLIENTS",
     "CANDIDATE_REPLAY_STALLED",
     "CANDIDATE_OTHER_COLLATIONS",
+    "CANDIDATE_REFUSES_A_DATABASE",
 )
 """Verdicts of candidates that have as much WAL as the best one but are not preferred."""
 
@@ -134,12 +135,14 @@ def rank_candidates(
 def impairment(peer: PeerStatus, cluster: ClusterView) -> Impairment:
     """Return the reason to prefer an equal member to this one.
 
-    Other collations rank last, because only they damage the data. They are read from the member
-    key, so that all members find the same order.
+    A host that does not suit the databases ranks last, because it damages their indexes or cannot
+    serve them. That is read from the member key, so that all members find the same order.
     """
     member = cluster.member(peer.name)
     if member is not None and member.other_collations is not None:
         return Impairment(2, "CANDIDATE_OTHER_COLLATIONS")
+    if member is not None and member.refuses_a_database:
+        return Impairment(2, "CANDIDATE_REFUSES_A_DATABASE")
     if peer.replay_stalled:
         return Impairment(1, "CANDIDATE_REPLAY_STALLED")
     if peer.is_impaired:

@@ -35,7 +35,7 @@ def best_at_site(
     ]
     eligible.sort(
         key=lambda one: (
-            one.other_collations is not None,
+            one.is_last_choice,
             -(one.xlog_location or 0),
             -one.tags.failover_priority,
             one.name,

@@ -52,7 +52,7 @@ class Standby:
     failover_priority: int
     is_impaired: bool = False
     is_replay_stalled: bool = False
-    has_other_collations: bool = False
+    is_last_choice: bool = False
     site: str | None = None
 
     @property
@@ -133,7 +133,7 @@ def streaming_standbys(
             failover_priority=member.tags.failover_priority,
             is_impaired=member.refuses_clients or member.disk_full or is_starting,
             is_replay_stalled=member.replay_stalled,
-            has_other_collations=member.other_collations is not None,
+            is_last_choice=member.is_last_choice,
             site=member.site,
         )
         # Of two connections with the same name, only the lower LSN is certain.
@@ -170,7 +170,7 @@ def choose_standbys(
             s.is_silent,
             s.is_impaired,
             -s.sync_priority,
-            s.has_other_collations,  # sync_priority prepares a switchover to it
+            s.is_last_choice,  # sync_priority prepares a switchover to it
             s.is_replay_stalled,  # an ordinary query can cause that
             s.key not in current,
             -s.failover_priority,

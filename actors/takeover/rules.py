@@ -530,6 +530,6 @@ def _rank(
     members, member = state.cluster.members, state.cluster.member(name)
     site = site_of(state.cluster.leader_name, members)
     is_remote = site is not None and site_of(name, members) != site
-    sorts_differently = member is not None and member.other_collations is not None
+    is_last_choice = member is not None and member.is_last_choice
     is_impaired = member is not None and member.is_impaired
-    return -end, sorts_differently, is_impaired, is_remote, -priority, name
+    return -end, is_last_choice, is_impaired, is_remote, -priority, name

@@ -11,7 +11,7 @@ from regnal.bridges.postgres.server.login_errors import (
     INVALID_AUTHORIZATION,
     server_message,
 )
-from regnal.messages.cluster import MemberRisk
+from regnal.messages.cluster import DATABASE_REFUSED, MemberRisk
 from regnal.messages.frozen import frozen, replace
 
 DATABASES_QUERY = """
@@ -74,7 +74,7 @@ def visit_database(
 def describe_failures(databases: Mapping[str, Database]) -> Iterator[MemberRisk]:
     if refused := {name for name, one in databases.items() if one.outcome == "refused"}:
         yield MemberRisk(
-            code="DATABASE_REFUSED",
+            code=DATABASE_REFUSED,
             text=f"its PostgreSQL refuses connections to a database ({list_names(refused)}): "
             f"{databases[min(refused)].refusal}",
             remedy="install on this host what PostgreSQL's log reports as missing, such as the "

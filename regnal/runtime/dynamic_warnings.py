@@ -86,8 +86,8 @@ def dynamic_configuration_warnings(
     if restarts:
         warnings.append(
             "PostgreSQL must be restarted to apply a new value of "
-            f"{', '.join(restarts)}; `regnalctl roll restart` restarts the members one "
-            "at a time"
+            f"{', '.join(restarts)}; `regnalctl roll restart --pending` restarts the "
+            "members one at a time"
         )
     return warnings[:MAX_WARNINGS]
 

@@ -1,7 +1,8 @@
-"""A member with other collations leads only if no other can, or with consent."""
+"""A member with other collations, or without a locale, leads only if no other can, or with consent."""
 
 import pytest
 
+from regnal.messages.cluster import DATABASE_REFUSED, MemberRisk
 from regnal.messages.risks import RisksChecked
 from regnal.messages.settings import PROTOCOL
 from regnal.replay.simulation.world import SimulatedCluster
@@ -21,15 +22,27 @@ MODES = {
 }
 
 
-def report_collations(world: SimulatedCluster, *names: str) -> None:
-    for name in names:
-        world.deliver(name, RisksChecked(other_collations="de 2.17"), "checks")
-    world.run(25)
+RESULTS = {
+    "other version": RisksChecked(other_collations="de 2.17"),
+    "no locale": RisksChecked(
+        risks=(MemberRisk(code=DATABASE_REFUSED, text="refuses app", remedy="install"),)
+    ),
+}
+
+
+@pytest.fixture(params=RESULTS)
+def report_collations(request):
+    def report(world: SimulatedCluster, *names: str) -> None:
+        for name in names:
+            world.deliver(name, RESULTS[request.param], "checks")
+        world.run(25)
+
+    return report
 
 
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("index", [0, 1])
-def test_equal_member_replaces_a_lost_leader(mode, index):
+def test_equal_member_replaces_a_lost_leader(report_collations, mode, index):
     """CHECK-02"""
     world = running(protocol=PROTOCOL, **MODES[mode])
     world.clients.is_writing = False
@@ -43,7 +56,7 @@ def test_equal_member_replaces_a_lost_leader(mode, index):
 
 @pytest.mark.parametrize("mode", ["synchronous", "takeover"])
 @pytest.mark.parametrize("loss", ["kill_host", "shut_down"])
-def test_it_leads_if_no_other_member_can(mode, loss):
+def test_it_leads_if_no_other_member_can(report_collations, mode, loss):
     """CHECK-02"""
     world = running(protocol=PROTOCOL, **MODES[mode])
     leader = primary_of(world)
@@ -53,7 +66,7 @@ def test_it_leads_if_no_other_member_can(mode, loss):
     world.check_nothing_is_lost(primary_of(world))
 
 
-def test_it_leads_if_it_has_more_wal():
+def test_it_leads_if_it_has_more_wal(report_collations):
     """CHECK-02"""
     world = running(protocol=PROTOCOL, **MODES["takeover"])
     leader = primary_of(world)
@@ -68,7 +81,7 @@ def test_it_leads_if_it_has_more_wal():
 
 
 @pytest.mark.parametrize("index", [0, 1])
-def test_switchover_without_a_candidate_avoids_it(index):
+def test_switchover_without_a_candidate_avoids_it(report_collations, index):
     """CHECK-03"""
     world = running(protocol=PROTOCOL)
     leader = primary_of(world)
@@ -79,7 +92,7 @@ def test_switchover_without_a_candidate_avoids_it(index):
     assert primary_of(world) != different
 
 
-def test_switchover_without_a_candidate_never_changes_the_collations():
+def test_switchover_without_a_candidate_never_changes_the_collations(report_collations):
     """CHECK-03"""
     world = running(protocol=PROTOCOL)
     leader = primary_of(world)
