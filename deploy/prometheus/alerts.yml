@@ -1,6 +1,6 @@
 # Alerts for Regnal clusters. An outage raises one `critical` alert (page the on-call administrator),
-# a risk one `warning` (handle today), and routine work none. While a cluster is down, its other
-# alerts are withheld. Each description says what to do.
+# a risk one `warning` (handle today), and routine work none. While a cluster is down, its risks
+# are withheld. Each description says what to do.
 #
 #   global: {scrape_interval: 15s, evaluation_interval: 15s}
 #   rule_files: [alerts.yml]
@@ -11,11 +11,13 @@ groups:
   # One group, because Prometheus evaluates its rules in order.
   - name: regnal
     rules:
-      # The member behind each target. It is remembered for as long as the target is configured.
+      # The member behind each target, and when it last responded. It is remembered for as long
+      # as the target is configured.
       - record: regnal:member
         expr: >-
-          group by (job, instance, scope, citus_group, name) (patroni_primary)
-          or on (job, instance) (last_over_time(regnal:member[1d]) and on (job, instance) up == 0)
+          topk by (job, instance) (1,
+            max by (job, instance, scope, citus_group, name) (timestamp(patroni_primary))
+            or last_over_time(regnal:member[1h]) and on (job, instance) up == 0)
 
       # The findings of the members that read the DCS, or of all members if none does.
       - record: regnal:finding
@@ -35,7 +37,8 @@ groups:
               regnal_cluster_verdict == 0
               or patroni_primary == 1 or patroni_standby_leader == 1
               or patroni_postgres_streaming - patroni_cluster_unlocked > 0
-              or patroni_postgres_streaming + patroni_failsafe_mode_is_active > 1))
+              or patroni_postgres_streaming + patroni_failsafe_mode_is_active > 1
+              or patroni_postgres_streaming + patroni_is_paused > 1))
 
       # A risk is named by its code if it has a remedy of its own.
       - record: regnal:risk
@@ -44,7 +47,7 @@ groups:
           label_replace(regnal:finding{code=~"ARCHIVING_FAILS|BACKUPS_UNKNOWN|BACKUP_TOO_OLD|NO_BACKUP|WAL_MISSING|WAL_UNARCHIVED|CERTIFICATE_.*|CHECKS_FAIL|CITUS_PROBLEM|DATABASE_.*|MULTIXACTS_.*|DISK_SPACE_LOW|DIVERGED_WAL_LARGE|INODES_LOW|JOURNAL_NOT_WRITTEN|EXTENSION_MISSING|LIBRARY_MISSING|HUGE_PAGES_MISSING|OTHER_COLLATIONS|FSYNC_OFF|REMOTE_WRITE|SYNCHRONOUS_MODE_UNSET|SLOT_AT_RISK|SLOT_RETAINS_WAL|TRANSACTION_IDS_LOW"},
             "risk", "$1", "code", "(.*)")
 
-      # Otherwise it is named by the member that it concerns, unless that is being cloned.
+      # Otherwise it is named by the member that it concerns, except in the first hours of a clone.
       - record: regnal:risk
         labels: {kind: member}
         expr: >-
@@ -52,17 +55,17 @@ groups:
             regnal:finding{subject!~"cluster|DCS|synchronous mode|takeover|sites"}
             unless on (scope, citus_group, code) regnal:risk{kind="check"}
             unless on (scope, citus_group, code, subject) label_replace(
-              label_replace(patroni_postgres_state == 4, "subject", "$1", "name", "(.*)"),
+              label_replace(patroni_postgres_state == 4 unless patroni_postgres_state offset 12h == 4,
+                "subject", "$1", "name", "(.*)"),
               "code", "MEMBER_UNAVAILABLE", "", ""),
             "risk", "$1", "subject", "(.*)")
 
-      # The remaining findings concern the failover, and usually follow from a member's.
+      # The remaining findings concern the failover.
       - record: regnal:risk
         labels: {kind: cluster, risk: failover}
         expr: >-
           regnal:finding{subject=~"cluster|DCS|synchronous mode|takeover|sites"}
           unless on (scope, citus_group, code) regnal:risk{kind="check"}
-          unless on (scope, citus_group) regnal:risk{kind="member"}
 
       # The members for which another alert speaks.
       - record: regnal:reported_member
@@ -99,28 +102,31 @@ groups:
             other primary. Keep its data directory: it may contain rows that no other member has.
 
       - alert: ClusterIsAtRisk
+        # A member's alert includes the findings about the failover, which usually follow from it.
         # Members are stopped on purpose during a pause.
         expr: >-
           group by (scope, citus_group, risk) (
             regnal:risk{kind="check"}
-            or regnal:risk unless on (scope, citus_group) patroni_is_paused == 1)
+            or (regnal:risk{kind="member"} or on (scope, citus_group) regnal:risk{kind="cluster"})
+            unless on (scope, citus_group) patroni_is_paused == 1)
           unless on (scope, citus_group) (regnal:down or sum by (scope, citus_group) (patroni_primary) > 1)
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: >-
             {{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} is at risk
-            {{- range printf "regnal:risk{scope=%q, citus_group=%q, risk=%q}" $labels.scope $labels.citus_group $labels.risk | query | sortByLabel "subject" | sortByLabel "code" }};
+            {{- $of := printf "scope=%q, citus_group=%q" $labels.scope $labels.citus_group }}
+            {{- $own := printf "regnal:risk{%s, risk=%q}" $of $labels.risk | query }}
+            {{- range $own | sortByLabel "subject" | sortByLabel "code" }};
             {{ .Labels.code }} ({{ .Labels.subject }}){{ end }}
+            {{- if eq ($own | first | label "kind") "member" }}
+            {{- range printf "regnal:risk{%s, kind='cluster'}" $of | query | sortByLabel "code" }};
+            {{ .Labels.code }} ({{ .Labels.subject }}){{ end }}{{ end }}
           description: >-
             `regnalctl list` describes the findings, their effects and their remedies.
 
       - alert: ClusterFailedOver
-        expr: >-
-          max by (scope, citus_group) (max_over_time(regnal_last_failover_time[1h]) > 0) > time() - 3600
-          unless on (scope, citus_group) (regnal:down or regnal_lost_commits > 0)
-        # The diagnosis, which finds lost commits, takes a moment.
-        for: 2m
+        expr: max by (scope, citus_group) (max_over_time(regnal_last_failover_time[1h]) > 0) > time() - 3600
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} has replaced a failed leader"

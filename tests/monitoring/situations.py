@@ -89,9 +89,15 @@ def at_risk(risk, findings):
 FAILED_OVER = Alert(
     "ClusterFailedOver", f"{SCOPE} has replaced a failed leader", {"scope": SCOPE}
 )
+LOST_COMMITS = Alert(
+    "CommitsWereLost",
+    f"{SCOPE} has lost acknowledged commits in a failover: 3 are known",
+    {"scope": SCOPE},
+)
+NO_SPARE_DCS = "DCS_MAJORITY (cluster); DCS_SERVER_DOWN (DCS)"
 
 
-@situation([at_risk("pg3", "MEMBER_ABSENT (pg3)")], [])
+@situation([at_risk("pg3", f"MEMBER_ABSENT (pg3); {NO_SPARE_DCS}")], [])
 def host_of_a_standby_is_lost(lab, recorder, pg1, pg2, pg3):
     lab.lose_host(pg3)
     recorder.wait_for("MEMBER_ABSENT", pg1, pg2)
@@ -99,7 +105,7 @@ def host_of_a_standby_is_lost(lab, recorder, pg1, pg2, pg3):
     _recover(lab, recorder)
 
 
-@situation([FAILED_OVER, at_risk("pg1", "MEMBER_ABSENT (pg1)")], [])
+@situation([FAILED_OVER, at_risk("pg1", f"MEMBER_ABSENT (pg1); {NO_SPARE_DCS}")], [])
 def host_of_the_leader_is_lost(lab, recorder, pg1, pg2, pg3):
     lab.lose_host(pg1)
     lab.scenario.wait_for_another_leader(pg1)
@@ -129,9 +135,11 @@ def two_hosts_are_lost_and_then_the_third(lab, recorder, pg1, pg2, pg3):
     recorder.hold(LONG)
 
 
-@situation([at_risk("pg3", "MEMBER_ABSENT (pg3)")], [])
+@situation([at_risk("pg3", f"MEMBER_ABSENT (pg3); {NO_SPARE_DCS}")], [])
 def standby_loses_the_dcs(lab, recorder, pg1, pg2, pg3):
-    lab.cut_from_dcs(pg3)
+    lab.cut_from_dcs(
+        pg3
+    )  # This also cuts the JSON gateway of its etcd from that server.
     recorder.wait_for("DCS_UNREACHABLE", pg3)
     recorder.wait_for("MEMBER_ABSENT", pg1, pg2)
     recorder.hold(LONG)
@@ -200,26 +208,29 @@ def strict_mode_blocks_commits(lab, recorder, pg1, pg2, pg3):
     _recover(lab, recorder)
 
 
-@situation([], [], [])
-def member_is_stopped_during_a_pause(lab, recorder, pg1, pg2, pg3):
+@situation([], [], [], [])
+def members_are_stopped_during_a_pause(lab, recorder, pg1, pg2, pg3):
     lab.scenario.ctl("pause", "--wait")
     recorder.hold(LONG)
     lab.shut_down_host(pg3)
     recorder.wait_for("MEMBER_ABSENT", pg1, pg2)
     recorder.hold(LONG)
     lab.restart_host(pg3)
+    lab.scenario.wait("pg3", lambda: lab.scenario.has_member_key(pg3))
+    lab.scenario.ctl("restart", "--force", SCOPE, "pg3")
+    lab.cluster.stop_daemon(pg1)
+    recorder.wait_for("NO_LEADER", pg2, pg3)
+    lab.scenario.wait_for_commits()
+    recorder.hold(LONG)
+    lab.cluster.start(pg1)
+    lab.scenario.wait("the leader", lambda: lab.cluster.leader() is pg1)
     lab.scenario.ctl("resume")
     _recover(lab, recorder)
 
 
 @situation(
-    [
-        Alert(
-            "CommitsWereLost",
-            f"{SCOPE} has lost acknowledged commits in a failover: 3 are known",
-            {"scope": SCOPE},
-        )
-    ],
+    [FAILED_OVER, LOST_COMMITS],
+    [LOST_COMMITS],
     [],
     synchronous_mode=False,
     primary_start_timeout=0,
@@ -242,7 +253,8 @@ def failover_loses_commits(lab, recorder, pg1, pg2, pg3):
     lab.cluster.start(pg1)
     recorder.wait_until_safe()
     recorder.wait_for(f'lost_commits{{scope="{SCOPE}",name="{leader.name}"}} 3', leader)
-    recorder.hold(2 * LONG)
+    recorder.hold(LONG)
+    recorder.hold(LONG)
     scenario.ctl("ack", "--all")
     recorder.hold(LONG)
 

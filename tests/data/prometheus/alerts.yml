@@ -101,3 +101,25 @@ tests:
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
+
+  - name: an address that another cluster has had
+    interval: 1m
+    input_series:
+      - {series: 'up{instance="d"}', values: 1x5 stale _x3 1x5 0x20}
+      - {series: 'patroni_primary{instance="d",scope="old",name="pg1"}', values: 1x5 stale}
+      - {series: 'patroni_primary{instance="d",scope="demo",name="pg4"}', values: _x10 0x5 stale}
+      - {series: 'patroni_primary{instance="a",scope="demo",name="pg1"}', values: 1x40}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 30m
+
+  - name: a clone that hangs
+    interval: 5m
+    input_series:
+      - {series: 'regnal_cluster_finding{scope="demo",code="MEMBER_UNAVAILABLE",level="warning",subject="pg4"}', values: _x140 1x10}
+      - {series: 'patroni_postgres_state{scope="demo",name="pg4"}', values: 4x150}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 745m
+        exp_samples:
+          - {labels: 'ALERTS{alertstate="firing",alertname="ClusterIsAtRisk",scope="demo",risk="pg4",severity="warning"}', value: 1}
