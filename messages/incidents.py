@@ -40,6 +40,7 @@ IncidentType: TypeAlias = Literal[
     "actor_failed",
     "second_primary",
     "commits_blocked",
+    "stopped_for_restore",
     "cluster_restored",
     "upgrade_abandoned",
 ]
@@ -59,6 +60,8 @@ IncidentType: TypeAlias = Literal[
 - `second_primary`: PostgreSQL runs as a primary besides the leader's, in a paused cluster or
   because another program promoted it.
 - `commits_blocked`: The primary had no synchronous standby in strict synchronous mode.
+- `stopped_for_restore`: The leader stopped for a restore. If that is accepted, the incident is
+  opened again as `cluster_restored`, with the same ID.
 - `cluster_restored`: A restore was accepted, so its data replace those of all members.
 - `upgrade_abandoned`: The primary stopped for a major version upgrade, and resumed without it.
 """
@@ -393,6 +396,7 @@ REQUESTED_CAUSES = frozenset(
         "leader_shut_down",
         "upgrade_undo",
         "cluster_restored",
+        "restore_canceled",
     }
 )
 """The cause codes (see `regnal explain --causes`) that denote a requested change."""

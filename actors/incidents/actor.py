@@ -45,6 +45,7 @@ RULES = (
     open_rules.open_when_an_actor_fails_again_and_again,
     open_rules.open_when_the_store_stays_away,
     open_rules.open_when_an_upgrade_is_abandoned,
+    open_rules.open_when_a_restore_stops_the_cluster,
     open_rules.open_when_a_reign_ends,
     open_rules.open_when_a_restore_is_accepted,
     open_rules.open_when_a_second_primary_runs,

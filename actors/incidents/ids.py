@@ -22,6 +22,7 @@ _ID_PREFIXES: dict[IncidentType, str] = {
     "actor_failed": "actor",
     "second_primary": "primary",
     "commits_blocked": "commits",
+    "stopped_for_restore": "restore",
     "cluster_restored": "restore",
     "upgrade_abandoned": "upgrade",
 }

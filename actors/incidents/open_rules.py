@@ -160,13 +160,10 @@ def _ended_term_key(state: Incidents, now: Instant) -> LastLeaderKey | None:
 
 
 def _is_left_to_a_restore(state: Incidents) -> bool:
-    """Return True if a restore is, or may yet become, the incident in which the term ended."""
-    restore = parse_restore(state.cluster.config) if state.cluster else None
-    is_pending = restore is not None and not restore.is_accepted
-    return (
-        (is_pending and state.leader is None)
-        or state.context.accepted_restore is not None
-        or any(one.what == "cluster_restored" for one in state.memory.unsettled)
+    """Return True if a restore is the incident in which the term ended."""
+    return state.context.accepted_restore is not None or any(
+        one.what in ("stopped_for_restore", "cluster_restored")
+        for one in state.memory.unsettled
     )
 
 
@@ -201,6 +198,34 @@ def _requests_other_leader(
     if request.candidate == name or not (request.leader or request.candidate):
         return False
     return request.is_due(state.context.wall_us)
+
+
+def open_when_a_restore_stops_the_cluster(
+    state: Incidents, now: Instant
+) -> RuleResult[Incidents] | None:
+    """Record a term that ends during a restore under the name of that restore."""
+    key, gone_at = state.key, state.reigns.gone_at
+    if key is None or gone_at is None or state.gone_told:
+        return None
+    restore = parse_restore(state.cluster.config) if state.cluster else None
+    if restore is None or restore.is_accepted or now - gone_at < SAME_TERM_WINDOW:
+        return None
+    state = replace(state, gone_told=True)
+    name = operation_incident_id("stopped_for_restore", restore.began)
+    if state.memory.find(name) is not None:  # The daemon was restarted since.
+        return RuleResult(state, (), {"incident": name})
+    opened = _build_opened(
+        state,
+        now,
+        "stopped_for_restore",
+        "notice",
+        f"{restore.by} stopped the cluster for a restore",
+        (),
+        duration=now - gone_at,
+        name=name,
+        member=key.leader.name,
+    )
+    return _open_incident(state, now, opened)
 
 
 def open_when_a_restore_is_accepted(
@@ -444,6 +469,7 @@ def _build_opened(
     member: MemberName | None = None,
 ) -> IncidentOpened:
     began_at = min([now - duration, *(part.began_at for part in merged)])
+    parts = (one for part in merged for one in (part.name, *part.includes))
     return IncidentOpened(
         incident=name or local_incident_id(what, state.context.id),
         what=what,
@@ -452,7 +478,7 @@ def _build_opened(
         began=state.context.wall_before(now - began_at),
         began_at=began_at,
         text="; ".join([*(part.text for part in merged), text])[:MAXIMUM_TEXT],
-        includes=tuple(name for part in merged for name in (part.name, *part.includes)),
+        includes=tuple(one for one in parts if one != name),
     )
 
 

@@ -27,6 +27,7 @@ INCIDENT_DESCRIPTIONS = {
     "actor_failed": "an actor of {member} failed",
     "second_primary": "{member} ran a second primary",
     "commits_blocked": "{member} had no standby to confirm commits",
+    "stopped_for_restore": "{member} stopped for a restore (not accepted)",
     "cluster_restored": "restore on {member}, discarding later commits",
     "upgrade_abandoned": "{member} stopped for an upgrade that was abandoned",
 }

@@ -17,8 +17,8 @@ class IncidentOpened(Event):
     what: str
     """The incident type: `reign_ended`, `primary_interrupted`, `primary_stopped`,
     `backend_crashed`, `primary_unresponsive`, `fenced`, `store_outage`, `stall`,
-    `actor_failed`, `second_primary`, `commits_blocked`, `cluster_restored` or
-    `upgrade_abandoned`.
+    `actor_failed`, `second_primary`, `commits_blocked`, `stopped_for_restore`,
+    `cluster_restored` or `upgrade_abandoned`.
     """
 
     weight: str

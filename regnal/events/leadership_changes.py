@@ -55,6 +55,9 @@ def record_opened_incident(
     """
     name = opened.incident
     updated = memory.with_incident(name, opened.includes)
+    if opened.what == "stopped_for_restore":
+        # The acceptance opens this incident again, and must not be dropped as a duplicate.
+        return updated, [EventDraft(event, f"{name}/stopped", name)]
     if opened.what != "reign_ended":
         return updated, [EventDraft(event, name, name)]
     former = memory.former

@@ -19,7 +19,7 @@ from regnal.replay.evidence.outages import (
     WriteOutage,
     find_outages,
 )
-from regnal.replay.evidence.restores import find_accepted_restore
+from regnal.replay.evidence.restores import find_restore
 from regnal.replay.evidence.service_record import Interruption
 from regnal.replay.evidence.terms import find_terms
 
@@ -28,6 +28,7 @@ IncidentKind = Literal[
     "primary_interrupted",
     "leaderless",
     "cluster_stopped",
+    "stopped_for_restore",
     "cluster_restored",
     MinorIncidentKind,
 ]
@@ -58,9 +59,6 @@ class DetectedIncident:
 
     member: MemberName
     """The affected member. For a leader change, this is the former leader."""
-
-    alias: str | None = None
-    """The ID that a restore has in journals that end before its acceptance, or None."""
 
     successor: MemberName | None = None
     outage: WriteOutage | None = None
@@ -246,13 +244,14 @@ def _from_outage(evidence: Evidence, outage: WriteOutage) -> DetectedIncident:
     name = f"write-{outage.member}-{outage.first_record or round(outage.started)}"
     if term is not None and kind in ("leader_changed", "leaderless"):
         name = term.name
-    alias = None
-    if outage.successor and (restore := find_accepted_restore(evidence, outage)):
-        kind, alias = "cluster_restored", name
+    if (restore := find_restore(evidence, outage)) is not None:
         name = operation_incident_id("cluster_restored", restore.began)
+        if not restore.is_accepted:
+            kind = "stopped_for_restore"
+        elif outage.successor is not None:
+            kind = "cluster_restored"
     return DetectedIncident(
         name=name,
-        alias=alias,
         kind=kind,
         severity="notice"
         if outage.is_planned and not _was_takeover_slow(evidence, outage)

@@ -97,6 +97,10 @@ def the_daemon_was_told_to_stop(stop: symptoms.DaemonStop) -> CauseFinding:
 
 
 def the_cluster_was_restored(request: symptoms.RestoreRequest) -> CauseFinding:
+    if request.outcome == "pending":
+        return shows(request, "restore_pending")
+    if request.outcome == "canceled":
+        return shows(request, "restore_canceled")
     return shows(request, "cluster_restored")
 
 

@@ -281,6 +281,17 @@ CAUSES: Mapping[str, CauseDescription] = {
         "it stopped because of the key `restore` in the dynamic configuration",
         "none, this was intended",
     ),
+    "restore_pending": CauseDescription(
+        "{member} stopped for a restore that is not yet accepted",
+        "it stopped because of the key `restore`, and the journals end before an acceptance",
+        "no member may lead until you run `regnalctl restore --accept` or `--undo` on the "
+        "host of the restore",
+    ),
+    "restore_canceled": CauseDescription(
+        "{member} stopped for a restore that was canceled",
+        "it stopped because of the key `restore`, and writes resumed without an acceptance",
+        "none; the data were not replaced",
+    ),
     "major_upgrade": CauseDescription(
         "{member} stopped for a major version upgrade",
         "it stopped because of the key `upgrade` in the dynamic configuration",
@@ -542,6 +553,8 @@ REQUESTED_CAUSES = (
     "scheduled_switchover",
     "manual_failover",
     "cluster_restored",
+    "restore_pending",
+    "restore_canceled",
     "cluster_demoted",
     "major_upgrade",
     "upgrade_abandoned",

@@ -44,6 +44,7 @@ PLANNED_CAUSES = (
     "scheduled_switchover",
     "leader_shut_down",
     "cluster_restored",
+    "restore_canceled",
     "restart_requested",
 )
 

@@ -300,7 +300,6 @@ class Investigation:
             term for term, owner in self._ended_terms.items() if owner == incident.name
         }
         names.update(self._recorded_ids.get(incident.name, ()))
-        names.update(filter(None, (incident.alias,)))
         return tuple(sorted(names - {incident.name}))
 
     def _acknowledged_by(self, incident: DetectedIncident) -> str | None:
@@ -433,9 +432,13 @@ AFTERMATH_PERIOD: Seconds = 600.0
 
 
 def _is_change(incident: DetectedIncident) -> bool:
-    """Return True for a change of the leader, of the major version or of the data."""
+    """Return True for a change of the leader or of the major version, and for a restore."""
     is_upgrade = incident.outage is not None and incident.outage.upgrade is not None
-    return is_upgrade or incident.kind in ("leader_changed", "cluster_restored")
+    return is_upgrade or incident.kind in (
+        "leader_changed",
+        "stopped_for_restore",
+        "cluster_restored",
+    )
 
 
 def _has_resumed(incident: DetectedIncident) -> bool:

@@ -145,7 +145,11 @@ def _generate_key_events(
     acquired = context.evidence.last(
         outage.started, context.end, LeaderAcquired, member=outage.successor
     )
-    if acquired is not None and outage.successor is not None and not steps:
+    if (
+        acquired is not None
+        and outage.successor is not None
+        and "accepted" not in steps
+    ):
         early = context.evidence.last(
             outage.started, acquired.timestamp, TakeoverDue, member=outage.successor
         )

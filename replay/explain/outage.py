@@ -186,10 +186,9 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
         return ()
     started = min(context.writes_ended, measure_outage(context).since)
     end = context.end
-    if ends := find_restore_phases(context):
-        ends["startup"] = end, "until PostgreSQL accepted writes with the restored data"
-    else:
-        ends = _find_election_phases(context, started)
+    ends = find_restore_phases(
+        context, _find_decision_time(context)
+    ) or _find_election_phases(context, started)
     sequel = context.outage.sequel
     if sequel is not None:
         what = "commits completed" if sequel.is_over else "the primary's record ends"

@@ -5,7 +5,7 @@ cluster.
 from regnal.messages.frozen import replace
 from regnal.messages.requests import RestartRequested, SwitchoverRequested
 from regnal.replay.evidence.evidence import MemberEvent
-from regnal.replay.evidence.restores import find_accepted_restore
+from regnal.replay.evidence.restores import find_restore
 from regnal.replay.explain.advice import AdviceInput, collect_advice
 from regnal.replay.explain.candidates import list_candidates
 from regnal.replay.explain.causal_chain import build_causal_chain
@@ -51,9 +51,10 @@ def build_outage_report(inputs: ReportInput) -> Story:
             inputs.records,
             _find_root_messages(inputs, context),
         ),
-        # Only the host of a restore may lead after it.
+        # No member may lead during a restore, and only its host after it.
         candidates=()
         if inputs.incident.kind == "cluster_restored"
+        or inputs.analysis.cause.code == "restore_pending"
         else list_candidates(context),
         advice=collect_advice(advice_input),
     )
@@ -77,7 +78,7 @@ def find_author(context: OutageContext) -> Author | None:
     requested.
     """
     request, stop = context.request, context.outage.upgrade
-    if restore := find_accepted_restore(context.evidence, context.outage):
+    if restore := find_restore(context.evidence, context.outage):
         return Author(
             what="restore",
             address=None,

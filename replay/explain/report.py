@@ -205,6 +205,7 @@ PhaseCode = Literal[
     "upgrade",
     "recovery",
     "inspection",
+    "stopped",
     "swap",
     "startup",
     "decision",

@@ -206,6 +206,7 @@ OUTAGE_KINDS = (
     "shutdown_unfinished",
     "leaderless",
     "cluster_stopped",
+    "stopped_for_restore",
     "cluster_restored",
 )
 """The kinds of incident in which a leader stopped accepting writes."""

@@ -8,7 +8,7 @@ from regnal.messages.base import MemberName
 from regnal.messages.restore import RestoreRecord
 from regnal.replay.evidence.decoding import RestoreRecorded
 from regnal.replay.evidence.evidence import Evidence, Timestamp
-from regnal.replay.evidence.restores import find_restore_steps
+from regnal.replay.evidence.restores import find_restore, find_restore_steps
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain import symptoms
 from regnal.replay.explain.outage_context import OutageContext
@@ -27,23 +27,29 @@ def find_restore_request(context: OutageContext) -> symptoms.RestoreRequest | No
     if not steps:
         return symptoms.RestoreRequest(shown_by=(stop,))
     last = next((one for one in steps if one.content.record.is_accepted), steps[-1])
+    record, has_resumed = last.content.record, context.outage.ended is not None
     return symptoms.RestoreRequest(
-        detail=describe_restore(last.content.record), shown_by=(stop, last)
+        outcome="accepted"
+        if record.is_accepted
+        else "canceled"
+        if has_resumed
+        else "pending",
+        detail=describe_restore(record),
+        shown_by=(stop, last),
     )
 
 
 def describe_restore(record: RestoreRecord) -> str:
+    source = _describe_backup(record)
     if not record.is_accepted:
         return (
-            f"{record.by} began a restore to {record.to} on {record.host}, which the journals do "
-            "not show as accepted"
+            f"{record.by} began to restore it to {record.to} on {record.host}{source}"
         )
     kept = (
         "the host had no data"
         if record.from_scratch
         else f"the old data were set aside as {record.kept}"
     )
-    source = _describe_backup(record)
     return (
         f"{record.by} restored it to {record.to} on {record.host}{source}, and {kept}"
     )
@@ -58,16 +64,18 @@ def _describe_backup(record: RestoreRecord) -> str:
 
 
 def find_restore_phases(
-    context: OutageContext,
+    context: OutageContext, acquired_at: Timestamp | None
 ) -> dict[PhaseCode, tuple[Timestamp, str]]:
-    """Return the end and the description of each phase of an accepted restore, until its data
-    could be started. The recovery is one of them only if the cluster was stopped for it.
+    """Return the end and the description of each phase of a restore, or none without a restore.
+
+    The recovery is one of them only if the cluster was stopped for it. `acquired_at` is the time at
+    which the next leader acquired the lease, or None if that is unknown.
     """
-    steps = find_restore_steps(context.evidence, context.outage)
     ends: dict[PhaseCode, tuple[Timestamp, str]] = {}
-    if "accepted" not in steps:
+    if find_restore(context.evidence, context.outage) is None:
         return ends
-    at = context.writes_ended
+    steps = find_restore_steps(context.evidence, context.outage)
+    at, end = context.writes_ended, context.end
     for span in context.evidence.overlapping(
         context.member, "postgres", "stopping", at, at
     ):
@@ -76,18 +84,30 @@ def find_restore_phases(
                 span.until,
                 f"until PostgreSQL on {context.member} had stopped",
             )
-    if "restoring" in steps and "looking" in steps:
+    if "looking" in steps:
         ends["recovery"] = (
             steps["looking"].timestamp,
-            "until the backup was recovered to the target",
+            "until the last target was recovered",
         )
-        if "accepting" in steps:
+    if "accepted" in steps:
+        if "looking" in steps and "accepting" in steps:
             ends["inspection"] = (
                 steps["accepting"].timestamp,
                 "until the data were accepted",
             )
-    ends["swap"] = steps["accepted"].timestamp, "until the data directory was replaced"
-    return {code: (min(end, context.end), what) for code, (end, what) in ends.items()}
+        ends["swap"] = (
+            steps["accepted"].timestamp,
+            "until the data directory was replaced",
+        )
+        ends["startup"] = end, "until PostgreSQL accepted writes with the restored data"
+    else:
+        ends["stopped"] = acquired_at or end, "while the cluster stayed stopped"
+        if acquired_at is not None:
+            ends["startup"] = (
+                end,
+                "until PostgreSQL accepted writes with the previous data",
+            )
+    return {code: (min(until, end), what) for code, (until, what) in ends.items()}
 
 
 def describe_last_restore(evidence: Evidence) -> str:
@@ -98,7 +118,8 @@ def describe_last_restore(evidence: Evidence) -> str:
     if seen is None:
         return ""
     record = seen.content.record
-    return f"; the cluster's last restore began at {record.began}: {describe_restore(record)}"
+    doubt = "" if record.is_accepted else ", which the journals do not show as accepted"
+    return f"; the cluster's last restore began at {record.began}: {describe_restore(record)}{doubt}"
 
 
 def note_restore_steps(

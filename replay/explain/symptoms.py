@@ -46,8 +46,12 @@ class ClusterDemotion(Symptom):
     """A request to convert the cluster to a standby cluster."""
 
 
+@dataclass(frozen=True, kw_only=True)
 class RestoreRequest(Symptom):
     """A request for a point-in-time recovery, for which all members stop."""
+
+    outcome: Literal["accepted", "canceled", "pending"] | None = None
+    """The state of the restore at the end of the outage, or None if its record was not seen."""
 
 
 @dataclass(frozen=True, kw_only=True)

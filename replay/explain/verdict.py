@@ -183,6 +183,9 @@ def summarize_incident(
             if context.outage.unrecorded
             else "no member was left to take over"
         )
+    elif analysis.cause.code == "restore_pending":
+        duration = describe_duration(measure_outage(context))
+        parts.append(duration + _describe_open_end(context))
     elif outage.unseen_successors:
         parts.append(
             "the other members' journals are needed to show whether one took over"

@@ -66,6 +66,7 @@ KINDS = {
     "wraparound": "PostgreSQL refused writes to avoid a wraparound",
     "paused": "automatic failover was paused",
     "cluster_stopped": "the cluster was stopped",
+    "stopped_for_restore": "the cluster was stopped for a restore",
     "cluster_restored": "the cluster was restored from a backup",
     "warning_logged": "a log shows a problem",
     "no_incident": "the logs show no incident",

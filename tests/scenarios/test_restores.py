@@ -90,6 +90,10 @@ def test_a_dropped_table_is_back_on_all_members(cluster: ScenarioCluster) -> Non
     assert report.startswith(f"{name}:"), report
     assert incidents(cluster) - earlier == {name}
     assert _announced(cluster) - announced == {name}
+    events = read_events({one.name: one.journal for one in cluster.members})
+    opened = [one for one in events if one.id.startswith(f"incident.opened/{name}")]
+    types = {one.id: one.data["what"] for one in opened}
+    assert sorted(types.values()) == ["cluster_restored", "stopped_for_restore"]
     (backup,) = re.findall(r"from the backup \S+", plan)
     assert backup in report, report
     story = json.loads(cluster.ctl("explain", name, "--format", "json"))
@@ -120,9 +124,18 @@ def test_latest_keeps_what_was_written_during_the_inspection(
 def test_undone_restore_changes_nothing(cluster: ScenarioCluster) -> None:
     dropped, leader = DroppedTable(cluster), cluster.leader()
     before = preserved_directories(leader)
+    earlier, announced = incidents(cluster), _announced(cluster)
     run_restore(leader, "--to", dropped.target_time, "--force", "--stop-first")
+    cluster.wait("the incident", lambda: incidents(cluster) - earlier)
+    (name,) = incidents(cluster) - earlier
+    story = json.loads(cluster.ctl("explain", name, "--format", "json"))
+    assert (story["name"], story["verdict"]["cause"]) == (name, "restore_pending")
+    assert "from the backup" in story["verdict"]["sentence"]
     run_restore(leader, "--undo")
     cluster.wait_until_healthy()
+    story = json.loads(cluster.ctl("explain", name, "--format", "json"))
+    assert (story["name"], story["verdict"]["cause"]) == (name, "restore_canceled")
+    assert incidents(cluster) - earlier == _announced(cluster) - announced == {name}
     assert not dropped.after & set(cluster.writer.missing_rows())
     assert preserved_directories(leader) == before
 

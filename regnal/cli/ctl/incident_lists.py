@@ -99,7 +99,8 @@ def incident_for_history_entry(
             parse_timestamp(incident.get("settled")),
         )
         if (
-            incident.get("what") not in ("reign_ended", "cluster_restored")
+            incident.get("what")
+            not in ("reign_ended", "stopped_for_restore", "cluster_restored")
             or started is None
         ):
             continue

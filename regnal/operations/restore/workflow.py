@@ -341,7 +341,12 @@ class RestoreWorkflow:
             committed = self._server.recover(progress.above)
         reached = committed.isoformat() if committed else fallback_time
         if isinstance(progress, RestoreRecord):
-            self._host.update_record(progress, step="looking", reached=reached)
+            self._host.update_record(
+                progress,
+                step="looking",
+                reached=reached,
+                backup=self._server.backup_label,
+            )
         else:
             write_pending(self._server.folder, replace(progress, reached=reached))
         time_text = local_time(datetime.fromisoformat(reached))

@@ -14,6 +14,7 @@ from regnal.actors.incidents.history import (
     IncidentHistory,
     apply_event,
 )
+from regnal.actors.incidents.ids import operation_incident_id
 from regnal.actors.incidents.open_rules import PIN_BEFORE
 from regnal.actors.incidents.update import FAILURES_FOR_INCIDENT
 from regnal.messages.availability import ServiceObserved
@@ -191,17 +192,30 @@ def test_a_request_that_is_cleared_with_the_change_still_counts() -> None:
     assert incidents(harness)["reign-10"].weight == "notice"
 
 
-def test_term_that_a_restore_ended_is_a_notice_once_that_is_canceled() -> None:
-    harness = standby(held_by(None, config='{"restore": {"step": "stopping"}}'))
-    harness = harness.receive(WAKE, at=100.0 + SAME_TERM_WINDOW)
-    assert not incidents(harness)
-    harness = harness.receive(held_by(None, config="{}"), at=200.0)
-    assert incidents(harness)["reign-10"].weight == "notice"
-
-
 def restore_config(step: str, began: str = "2") -> str:
     record = {"step": step, "began": began, "host": "pg2", "by": "ann@db2", "to": "x"}
     return json.dumps({"restore": record})
+
+
+@pytest.mark.parametrize("successor", ["pg2", "pg3"])
+def test_restore_that_is_not_accepted_is_one_incident(successor: str) -> None:
+    harness = standby(held_by(None, config=restore_config("stopping")))
+    harness = harness.receive(WAKE, at=100.0 + SAME_TERM_WINDOW)
+    expected = [operation_incident_id("cluster_restored", "2")]
+    assert list(incidents(harness)) == expected
+    harness = harness.receive(held_by(None, config=restore_config("looking")), at=150.0)
+    harness = harness.receive(held_by(None, config="{}"), at=200.0)
+    harness = harness.receive(held_by(successor, 33, config="{}"), at=201.0)
+    (incident,) = incidents(harness).values()
+    assert (incident.what, incident.weight) == ("stopped_for_restore", "notice")
+    opened = [one for one in harness.all_emitted if isinstance(one, IncidentOpened)]
+    assert [one.incident for one in opened] == expected
+
+
+def test_change_of_leader_is_a_notice_if_the_restore_is_canceled_at_once() -> None:
+    stopped = held_by(None, config=restore_config("stopping"))
+    harness = standby(stopped, held_by("pg3", 33, config="{}"))
+    assert incidents(harness)["reign-10"].weight == "notice"
 
 
 @pytest.mark.parametrize("accepted_at", [100.1, 160.0])
@@ -217,7 +231,8 @@ def test_accepted_restore_is_one_incident(accepted_at: float, led_after: float) 
     assert (incident.what, incident.member) == ("cluster_restored", "pg2")
     assert "ann@db2" in incident.text
     opened = [one for one in harness.all_emitted if isinstance(one, IncidentOpened)]
-    assert [one.incident for one in opened] == [incident.name]
+    assert {one.incident for one in opened} == {incident.name}
+    assert not incident.includes
     assert not any(isinstance(one, SuccessorNoted) for one in harness.all_emitted)
 
 
