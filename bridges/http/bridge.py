@@ -108,7 +108,7 @@ class HttpBridge:
             upgrade=upgrade,
             access=self._access,
         )
-        self._server = HttpServer(self._service, options)
+        self._server = HttpServer(self._service, options, self._service.screen)
 
     @property
     def name(self) -> PartName:

@@ -7,8 +7,8 @@ limits, and responses in request order. It knows nothing about endpoints.
 import asyncio
 import logging
 from collections import deque
-from collections.abc import AsyncGenerator, Coroutine
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, Callable, Coroutine
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
@@ -22,18 +22,40 @@ from regnal.bridges.http.responses import (
     text,
 )
 from regnal.bridges.schema.addresses import is_loopback
-from regnal.messages.base import Seconds
+from regnal.messages.base import Bytes, Seconds
 from regnal.messages.frozen import frozen
 
 logger = logging.getLogger(__name__)
 
-MAXIMUM_HEAD = 32 << 10
-"""Maximum size of the request line and headers, in bytes."""
+MAXIMUM_HEAD: Bytes = 32 << 10
+"""Maximum size of the request line and headers."""
+
+MAXIMUM_HEADERS = 100
+"""Maximum number of headers. Each occupies much more memory than its text."""
+
+SMALL_REQUEST: Bytes = 16 << 10
+"""Size up to which a request is buffered for any client and under any load, so that
+health checks and the members' usual requests always get through.
+"""
+
+MAXIMUM_DISCARDED: Bytes = 16 << 20
+"""Maximum amount of data that is read and discarded after a rejection. Most clients
+read the response only after they have sent the whole request.
+"""
 
 MAXIMUM_WAITING = 100
 """Maximum number of pipelined requests waiting on one connection."""
 
 BODY_TOO_LARGE = text(413, f"The body is larger than {MAXIMUM_BYTES} bytes")
+HEAD_TOO_LARGE = text(
+    431,
+    f"The request's headers are larger than {MAXIMUM_HEAD} bytes, "
+    f"or there are more than {MAXIMUM_HEADERS}",
+)
+OVERLOADED = text(503, "Too many large requests are arriving; try again later")
+
+SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
+"""The methods that change nothing. Their bodies are discarded."""
 
 
 @dataclass(slots=True)
@@ -48,6 +70,9 @@ class HttpRequest:
     """Headers by lowercase name. If a name is repeated, the last value wins."""
 
     body: bytes = b""
+    size: Bytes = 0
+    """The size of the target, the headers and the buffered part of the body."""
+
     keep_alive: bool = False
     address: str = ""
     """The client's IP address."""
@@ -80,6 +105,12 @@ AnyResponse = bytes | RenderedResponse | Response | StreamedResponse
 """Any kind of response. Raw bytes are sent verbatim, and the connection is then closed."""
 
 
+Screen = Callable[[HttpRequest], Coroutine[Any, Any, Response | None]]
+"""A function that receives a large request without its body. It returns the response
+that rejects the request, or None if the body is to be read. It must not raise.
+"""
+
+
 class Application(Protocol):
     """The request handler."""
 
@@ -105,14 +136,21 @@ class Registry(Protocol):
 
     def closed(self, connection: HttpConnection) -> None: ...
 
+    def resized(self, connection: HttpConnection) -> None:
+        """Take note of the connection's current `buffered_bytes`."""
+        ...
+
     def now(self) -> float: ...
 
 
 class HttpConnection(asyncio.Protocol):
     """The server side of one client connection."""
 
-    def __init__(self, application: Application, registry: Registry) -> None:
+    def __init__(
+        self, application: Application, registry: Registry, screen: Screen | None
+    ) -> None:
         self._application = application
+        self._screen = screen
         self._registry = registry
         self._parser = httptools.HttpRequestParser(self)
         self._transport: asyncio.Transport | None = None
@@ -121,10 +159,26 @@ class HttpConnection(asyncio.Protocol):
         self._is_local = False
         self._has_certificate = False
         self._request = HttpRequest()
-        self._url = b""
-        self._head_bytes = 0
-        self._body: list[bytes] = []
+        """The request that is being received."""
+
+        self._unparsed_bytes = 0
+        """Bytes of this request outside its body. The parser buffers an unfinished
+        header, which `HttpRequest.size` does not include yet.
+        """
+
+        self._header_count = 0
+        self._body = bytearray()
         self._body_bytes = 0
+        """The declared length of the body, or the received part of a chunked one."""
+
+        self._screening: asyncio.Task[None] | None = None
+        self._is_admitted = False
+        self._served_bytes = 0
+        """The size of the request to which `_task` responds."""
+
+        self._discarded_bytes: Bytes | None = None
+        """Bytes received since the rejection was sent, or None before that."""
+
         self._waiting: deque[HttpRequest] = deque()
         self._rejection: Response | None = None
         """The error response for invalid input, which is sent after the responses to
@@ -148,9 +202,30 @@ class HttpConnection(asyncio.Protocol):
         """True while a response is being produced."""
         return self._task is not None
 
+    @property
+    def is_admitted(self) -> bool:
+        """True if the request being received has passed the screen."""
+        return self._is_admitted
+
+    @property
+    def buffered_bytes(self) -> Bytes:
+        """The size of all requests that have no response yet."""
+        waiting = sum(request.size for request in self._waiting)
+        return self._request.size + waiting + self._served_bytes
+
     def abort(self) -> None:
+        self._waiting.clear()
+        self._forget_request()
         if self._transport is not None:
             self._transport.abort()
+
+    def shed(self) -> None:
+        """Give up the buffered requests, to make room for those of other clients."""
+        if self.is_busy or self._waiting:
+            self.abort()
+        else:
+            self._reject(OVERLOADED)
+            self._serve_waiting()
 
     # Event loop callbacks.
 
@@ -173,14 +248,24 @@ class HttpConnection(asyncio.Protocol):
             logger.debug("Lost the connection of %s: %s", self._address, exc)
         self._transport = None
         self._waiting.clear()
+        self._forget_request()
+        # The parser refers to this object, and the cycle collector seldom runs.
+        del self._parser
         self._restart_request_timer()
         self._registry.closed(self)
         self.resume_writing()
         if self._task is not None:
             self._task.cancel()
+            self._task = None
 
     def data_received(self, data: bytes) -> None:
-        self._head_bytes += len(data)
+        if self._discarded_bytes is not None:
+            self._discarded_bytes += len(data)
+            if self._discarded_bytes > MAXIMUM_DISCARDED:
+                self.abort()
+        if self._rejection is not None or self._transport is None:
+            return
+        self._unparsed_bytes += len(data)
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserUpgrade:
@@ -194,8 +279,8 @@ class HttpConnection(asyncio.Protocol):
             self._reject(text(500, "Internal error"))
         except httptools.HttpParserError as error:
             self._reject(text(400, f"Bad request: {error}"))
-        if self._head_bytes > MAXIMUM_HEAD:
-            self._reject(text(431, "The request's headers are too large"))
+        if self._unparsed_bytes > MAXIMUM_HEAD:
+            self._reject(HEAD_TOO_LARGE)
         if len(self._waiting) > MAXIMUM_WAITING:
             self.abort()
         self._serve_waiting()
@@ -215,64 +300,114 @@ class HttpConnection(asyncio.Protocol):
         drained, self._drained = self._drained, None
         if drained is not None and not drained.done():
             drained.set_result(None)
-        if self._transport is not None and not self._transport.is_closing():
-            self._transport.resume_reading()
+        self._resume_reading()
 
-    # Parser callbacks.
+    # Parser callbacks. After a rejection, the parser still reports the rest of its data.
 
     def on_message_begin(self) -> None:
         self.active_at = self._registry.now()
         self._awaits_request = True
-        self._request = HttpRequest()
-        self._url = b""
-        self._body = []
-        self._body_bytes = 0
 
     def on_url(self, url: bytes) -> None:
-        self._url += url
+        if self._fits_in_head(len(url)):
+            self._request.target += url.decode("latin-1")
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        self._request.headers[name.decode("latin-1").lower()] = value.decode("latin-1")
+        if self._request.method:
+            return  # A trailer must not replace a header that was screened.
+        self._header_count += 1
+        if self._fits_in_head(len(name) + len(value) + len(b": \r\n")):
+            self._request.headers[name.decode("latin-1").lower()] = value.decode(
+                "latin-1"
+            )
 
     def on_headers_complete(self) -> None:
-        waits = self._request.headers.get("expect", "").lower() == "100-continue"
-        if not waits or self._parser.get_http_version() != "1.1":
-            return
-        # The parser has verified that the length is a number.
-        if float(self._request.headers.get("content-length", 0)) > MAXIMUM_BYTES:
-            self._reject(BODY_TOO_LARGE)
-        else:
-            self._write(b"HTTP/1.1 100 Continue\r\n\r\n")
-
-    def on_body(self, body: bytes) -> None:
-        # Body bytes do not count toward the header size limit.
-        self._head_bytes -= len(body)
-        self._body_bytes += len(body)
-        if self._body_bytes <= MAXIMUM_BYTES:
-            self._body.append(body)
-            return
-        self._body.clear()
-        self._reject(BODY_TOO_LARGE)
-
-    def on_message_complete(self) -> None:
-        self._head_bytes = 0
-        self._awaits_request = False
         if self._rejection is not None:
             return
-        parser, request = self._parser, self._request
-        request.method = parser.get_method().decode("latin-1")
-        request.target = self._url.decode("latin-1")
-        request.body = b"".join(self._body)
+        request = self._request
+        request.method = self._parser.get_method().decode("latin-1")
         request.address = self._address
         request.server_address = self._server_address
         request.is_local = self._is_local
         request.has_certificate = self._has_certificate
+        # The parser has verified that the length is a number. `int` limits its digits.
+        self._body_bytes = int(float(request.headers.get("content-length", 0)))
+        waits = request.headers.get("expect", "").lower() == "100-continue"
+        if self._body_bytes > MAXIMUM_BYTES:
+            self._reject(BODY_TOO_LARGE)
+        elif waits and self._parser.get_http_version() == "1.1":
+            self._write(b"HTTP/1.1 100 Continue\r\n\r\n")
+
+    def on_body(self, body: bytes) -> None:
+        self._unparsed_bytes -= len(body)
+        if self._rejection is not None:
+            return
+        if "content-length" not in self._request.headers:
+            self._body_bytes += len(body)
+        if self._body_bytes > MAXIMUM_BYTES:
+            self._reject(BODY_TOO_LARGE)
+        elif self._request.method not in SAFE_METHODS:
+            self._body += body
+            self._request.size += len(body)
+
+    def on_message_complete(self) -> None:
+        self._unparsed_bytes = 0
+        self._awaits_request = False
+        if self._rejection is not None:
+            return
+        parser, request = self._parser, self._request
+        request.body = bytes(self._body)
         request.keep_alive = (
             parser.should_keep_alive()
             and parser.get_http_version() == "1.1"
             and not parser.should_upgrade()
         )
         self._waiting.append(request)
+        self._forget_request()
+
+    # Receiving requests.
+
+    def _fits_in_head(self, size: Bytes) -> bool:
+        """Count a part of the request's head, and return True if it is to be kept."""
+        self._request.size += size
+        if self._request.size > MAXIMUM_HEAD or self._header_count > MAXIMUM_HEADERS:
+            self._reject(HEAD_TOO_LARGE)
+        if self._rejection is not None:
+            self._forget_request()
+        return self._rejection is None
+
+    def _forget_request(self) -> None:
+        self._request = HttpRequest()
+        self._body.clear()
+        self._header_count = self._body_bytes = 0
+        self._is_admitted = False
+        if self._screening is not None:
+            self._screening.cancel()
+            self._screening = None
+            self._resume_reading()
+
+    def _screen_large_request(self) -> None:
+        """Read no more of a large body until the screen has admitted its request."""
+        if self._body_bytes <= SMALL_REQUEST or self._request.method in SAFE_METHODS:
+            return
+        if (
+            self._screen is not None
+            and self._screening is None
+            and not self._is_admitted
+        ):
+            self._pause_reading()
+            loop = asyncio.get_running_loop()
+            self._screening = loop.create_task(self._await_screen(self._screen))
+
+    async def _await_screen(self, screen: Screen) -> None:
+        rejection = await screen(self._request)
+        self._screening = None
+        if rejection is None:
+            self._is_admitted = True
+            self._resume_reading()
+        else:
+            self._reject(rejection)
+        self._serve_waiting()
 
     # Sending responses.
 
@@ -288,18 +423,37 @@ class HttpConnection(asyncio.Protocol):
                 _as_coroutine(found) if isinstance(found, StreamedResponse) else found
             )
             loop = asyncio.get_running_loop()
+            self._served_bytes = request.size
             self._task = loop.create_task(self._serve_later(request, response))
         if self._rejection is not None and self._task is None and self._is_open:
-            method = self._parser.get_method().decode("latin-1")
-            self._send(self._rejection, method, keep_alive=False)
+            self._send_rejection(self._rejection)
+        self._screen_large_request()
         self._restart_request_timer()
+        self._registry.resized(self)
+
+    def _send_rejection(self, rejection: Response) -> None:
+        """Send the final response, and wait for the client to close the connection.
+        Closing it with unread data would reset it, and the client could lose the response.
+        """
+        if self._discarded_bytes is not None or self._transport is None:
+            return
+        self._discarded_bytes = 0
+        self._awaits_request = True
+        rendered = self._application.format.render(rejection)
+        with_body = self._parser.get_method() != b"HEAD"
+        self._write(rendered.to_bytes(keep_alive=False, with_body=with_body))
+        if self._is_open and self._transport.can_write_eof():
+            with suppress(OSError):  # The client may have reset the connection.
+                self._transport.write_eof()
+        self._resume_reading()
 
     def _restart_request_timer(self) -> None:
         """Drop the client if it stays silent while the server waits for its request."""
         if self._request_timer is not None:
             self._request_timer.cancel()
             self._request_timer = None
-        if self._awaits_request and self._is_open and not self.is_busy:
+        is_working = self.is_busy or self._screening is not None
+        if self._awaits_request and self._is_open and not is_working:
             self._request_timer = asyncio.get_running_loop().call_later(
                 self._registry.request_timeout, self.abort
             )
@@ -312,7 +466,7 @@ class HttpConnection(asyncio.Protocol):
             await self._stream(response)
             return
         self._send(response, request.method, keep_alive=request.keep_alive)
-        self._task = None
+        self._task, self._served_bytes = None, 0
         self.active_at = self._registry.now()
         self._serve_waiting()
 
@@ -352,6 +506,7 @@ class HttpConnection(asyncio.Protocol):
 
     def _reject(self, response: Response) -> None:
         """Stop reading after invalid input, and queue `response` as the final response."""
+        self._forget_request()
         self._pause_reading()
         self._rejection = self._rejection or response
 
@@ -370,6 +525,10 @@ class HttpConnection(asyncio.Protocol):
     def _pause_reading(self) -> None:
         if self._transport is not None and not self._transport.is_closing():
             self._transport.pause_reading()
+
+    def _resume_reading(self) -> None:
+        if self._transport is not None and not self._transport.is_closing():
+            self._transport.resume_reading()
 
 
 async def _as_coroutine(stream: StreamedResponse) -> AnyResponse:

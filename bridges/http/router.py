@@ -48,7 +48,12 @@ from regnal.bridges.http.get_handlers import (
 )
 from regnal.bridges.http.health import HealthContext, is_alive, is_primary
 from regnal.bridges.http.hlc_header import STAMP_HEADER, with_stamp
-from regnal.bridges.http.http1 import AnyResponse, HttpRequest, StreamedResponse
+from regnal.bridges.http.http1 import (
+    SAFE_METHODS,
+    AnyResponse,
+    HttpRequest,
+    StreamedResponse,
+)
 from regnal.bridges.http.journal_stream import JournalReader, journal
 from regnal.bridges.http.metrics import incident_metrics, snapshot_metrics
 from regnal.bridges.http.openapi import openapi_response
@@ -96,7 +101,6 @@ RESPONSE_TIMEOUT: Seconds = 3600
 `primary_start_timeout`.
 """
 
-SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
 PROTECTED_ENDPOINTS = tuple(
     name for (_, name), endpoint in ENDPOINTS.items() if endpoint.is_protected
 )
@@ -286,6 +290,16 @@ class RestRouter:
         )
         return response
 
+    async def screen(self, request: HttpRequest) -> Response | None:
+        """Check a large request before its body is read (see `http1.Screen`)."""
+        try:
+            if (request.method, split_target(request.target)[0]) not in ENDPOINTS:
+                return _unsupported(request)
+            return await self._check_access(request)
+        except Exception:  # no request may crash the server
+            logger.exception("Could not handle %s %s.", request.method, request.target)
+            return text(500, "Internal error")
+
     def _respond(
         self, request: HttpRequest
     ) -> AnyResponse | Coroutine[Any, Any, AnyResponse]:
@@ -361,7 +375,7 @@ class RestRouter:
             status_only = request.method != "GET"
             return handle_get(served, request.target, now, status_only=status_only)
         if (request.method, name) not in ENDPOINTS:
-            return text(501, f"Unsupported method ('{request.method}')")
+            return _unsupported(request)
         if name == "sigterm":
             return self._authorized(request, _sigterm())
         if name == "poolers":
@@ -430,19 +444,10 @@ class RestRouter:
         recipient. Otherwise, reject the request.
         """
         try:
-            endpoint, snapshot = split_target(request.target)[0], self._served.snapshot
-            rejection = await self._access.check(
-                request, post_handlers.purpose_of(request)
-            ) or check_recipient(
-                request,
-                endpoint,
-                scope=snapshot.scope,
-                group=self._group,
-                member=snapshot.name,
-            )
+            rejection = await self._check_access(request)
             if rejection is None:
                 return await handler
-            self._reject(request, rejection.status, rejection.body.decode())
+            endpoint = split_target(request.target)[0]
             if endpoint == "explain" and "text/html" in request.headers.get(
                 "accept", ""
             ):
@@ -453,6 +458,24 @@ class RestRouter:
             return text(500, "Internal error")
         finally:
             handler.close()
+
+    async def _check_access(self, request: HttpRequest) -> Response | None:
+        """Return the response that rejects the request and record the rejection, or
+        return None if the request is allowed.
+        """
+        endpoint, snapshot = split_target(request.target)[0], self._served.snapshot
+        rejection = await self._access.check(
+            request, post_handlers.purpose_of(request)
+        ) or check_recipient(
+            request,
+            endpoint,
+            scope=snapshot.scope,
+            group=self._group,
+            member=snapshot.name,
+        )
+        if rejection is not None:
+            self._reject(request, rejection.status, rejection.body.decode())
+        return rejection
 
     async def _handle_unsafe(
         self, request: HttpRequest, route: post_handlers.Route
@@ -582,6 +605,10 @@ class RestRouter:
                 request.address,
                 why,
             )
+
+
+def _unsupported(request: HttpRequest) -> Response:
+    return text(501, f"Unsupported method ('{request.method}')")
 
 
 async def _sigterm() -> AnyResponse:

@@ -14,7 +14,7 @@ import threading
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from regnal.bridges.http.http1 import Application, HttpConnection
+from regnal.bridges.http.http1 import SMALL_REQUEST, Application, HttpConnection, Screen
 from regnal.bridges.http.loops import STOP_TIMEOUT, LoopThread
 from regnal.bridges.http.options import RestOptions, UnusableOptions
 from regnal.bridges.http.sockets import (
@@ -24,7 +24,7 @@ from regnal.bridges.http.sockets import (
     listen,
     server_context,
 )
-from regnal.messages.base import Message, Seconds
+from regnal.messages.base import Bytes, Message, Seconds
 
 logger = logging.getLogger(__name__)
 
@@ -44,6 +44,12 @@ longest idle connection is dropped, or the longest busy one if none is idle, bec
 new client may be a load balancer.
 """
 
+MAXIMUM_BUFFERED: Bytes = 32 << 20
+"""Maximum total size of the requests of all connections that hold more than
+`SMALL_REQUEST`. At the limit, the oldest ones are rejected, so that clients that never
+finish their requests cannot keep others out.
+"""
+
 DESCRIPTOR_DIVISOR = 2
 """Divisor of the file descriptor limit that gives the share available to clients. The
 rest is reserved for PostgreSQL, the DCS and the journal.
@@ -58,14 +64,21 @@ status 503.
 class HttpServer:
     """The server's listening sockets and its registry of connections."""
 
-    def __init__(self, application: Application, options: RestOptions) -> None:
+    def __init__(
+        self,
+        application: Application,
+        options: RestOptions,
+        screen: Screen | None = None,
+    ) -> None:
         self._application = application
+        self._screen = screen
         self._options = options
         self._thread = LoopThread("http")
         self._listeners: list[socket.socket] = []
         self._certificates = ""
         self._servers: list[asyncio.AbstractServer] = []
         self._connections: dict[HttpConnection, None] = {}
+        self._buffered: dict[HttpConnection, Bytes] = {}
         self._sweeping = False
         self._maximum = MAXIMUM_CONNECTIONS
 
@@ -150,6 +163,20 @@ class HttpServer:
 
     def closed(self, connection: HttpConnection) -> None:
         self._connections.pop(connection, None)
+        self._buffered.pop(connection, None)
+
+    def resized(self, connection: HttpConnection) -> None:
+        size = connection.buffered_bytes
+        if size <= SMALL_REQUEST or connection not in self._connections:
+            self._buffered.pop(connection, None)
+            return
+        self._buffered[connection] = size
+        while sum(self._buffered.values()) > MAXIMUM_BUFFERED:
+            oldest = min(
+                self._buffered, key=lambda c: (c.is_busy or c.is_admitted, c.active_at)
+            )
+            del self._buffered[oldest]
+            oldest.shed()
 
     def _sweep(self) -> None:
         """Drop idle connections. The timer runs only while there are connections, so an
@@ -175,7 +202,7 @@ class HttpServer:
         timeout = options.handshake_timeout if context is not None else None
         self._servers = [
             await self._thread.loop.create_server(
-                lambda: HttpConnection(self._application, self),
+                lambda: HttpConnection(self._application, self, self._screen),
                 sock=listener.dup(),
                 backlog=backlog_of(options),
                 ssl=context,
