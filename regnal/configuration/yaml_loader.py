@@ -76,7 +76,7 @@ def read_yaml(text: bytes | str, source: str) -> ConfigurationTree:
             source, f"is larger than {MAX_BYTES} bytes", "make it smaller"
         )
     try:
-        _check_depth(text, source)
+        _check_structure(text, source)
         node = yaml.compose(text, Loader=_LOADER)
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
@@ -154,12 +154,17 @@ def _error_line(error: Exception, text: bytes | str) -> int | None:
     return None if b"\0" in text[:4] else len(before.splitlines() or [b""])
 
 
-def _check_depth(text: bytes | str, source: str) -> None:
-    """Reject a document that is nested too deeply. This must precede composition,
-    because libyaml recurses in C and would crash the process.
+def _check_structure(text: bytes | str, source: str) -> None:
+    """Reject a document that is too deep or has too many values. This must precede
+    composition, which takes seconds for millions of values, and in which libyaml recurses
+    in C and would crash the process.
     """
-    depth = 0
+    depth = node_count = 0
     for event in yaml.parse(text, Loader=_LOADER):
+        node_count += isinstance(event, yaml.NodeEvent)
+        if node_count > 2 * MAX_VALUES:  # A value's key is a node too.
+            mark = event.start_mark
+            raise _count_error(source, mark.line + 1 if mark else None)
         if isinstance(event, yaml.CollectionStartEvent):
             depth += 1
             if depth > MAX_DEPTH:
@@ -186,12 +191,7 @@ class _NodeConverter:
         line = node.start_mark.line + 1
         self._count += 1
         if self._count > MAX_VALUES:
-            raise _parse_error(
-                self._source,
-                f"has more than {MAX_VALUES} values (aliases count each time)",
-                "make it smaller",
-                line,
-            )
+            raise _count_error(self._source, line)
         if len(path) > MAX_DEPTH:
             raise _depth_error(self._source, line)
         if isinstance(node, yaml.MappingNode) and node.tag == _TAG + "map":
@@ -225,13 +225,17 @@ class _NodeConverter:
             if key.value in mapping:
                 origin = Origin(self._source, line)
                 self._replaced.append((key_path, mapping[key.value], origin))
-                self._drop_origins(key_path)
+                self._drop_origins(key_path, mapping[key.value])
             mapping[key.value] = self.value(inner, key_path)
         return merged | mapping
 
-    def _drop_origins(self, path: OptionPath) -> None:
-        for known in [p for p in self._origins if p[: len(path)] == path]:
-            del self._origins[known]
+    def _drop_origins(self, path: OptionPath, value: Any) -> None:
+        self._origins.pop(path, None)
+        if isinstance(value, dict | list):
+            for key, inner in (
+                value.items() if isinstance(value, dict) else enumerate(value)
+            ):
+                self._drop_origins((*path, key), inner)
 
     def _resolve_merge(self, node: Any, path: OptionPath) -> Document:
         """Resolve a `<<` merge key. If several mappings define a key, the first one
@@ -323,6 +327,11 @@ def _parse_error(
 ) -> ConfigurationError:
     origin = "" if line is None else f"line {line}"
     return ConfigurationError(ConfigurationProblem(source, reason, remedy, origin))
+
+
+def _count_error(source: str, line: int | None) -> ConfigurationError:
+    reason = f"has more than {MAX_VALUES} values (aliases count each time)"
+    return _parse_error(source, reason, "make it smaller", line)
 
 
 def _depth_error(source: str, line: int | None) -> ConfigurationError:

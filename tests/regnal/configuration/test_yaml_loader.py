@@ -1,7 +1,10 @@
 """Any YAML or JSON input produces either a tree or one clear error."""
 
 import contextlib
+import itertools
+import sys
 from pathlib import Path
+from typing import Any
 
 import pytest
 from hypothesis import given
@@ -36,6 +39,11 @@ BILLION_LAUGHS = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n" + "".join(
         ("a: &a {b: *a}", "is nested more than"),
         pytest.param(
             BILLION_LAUGHS, "has more than 100000 values", id="billion laughs"
+        ),
+        pytest.param(
+            "a: [" + "1," * 200_000 + "}",
+            "has more than 100000 values",
+            id="too many values before a syntax error",
         ),
         pytest.param("a: " + "[" * 1_000_000, "is nested more than", id="deep lists"),
         pytest.param("{a: " * 500_000, "is nested more than", id="deep mappings"),
@@ -140,3 +148,28 @@ def test_error_does_not_show_a_password_that_reads_as_a_tag(password: str) -> No
     with pytest.raises(ConfigurationError, match="quote a value") as raised:
         read_yaml(f"password: {password}", "f")
     assert "hunter2" not in str(raised.value)
+
+
+def test_repeated_key_drops_only_the_origins_of_its_former_value() -> None:
+    tree = read_yaml("a: {b: [1, {c: 2}]}\nab: 3\na: 4\n", "file")
+    assert tree.origins.keys() == {(), ("a",), ("ab",)}
+
+
+def test_repeated_keys_cost_no_search_of_the_other_keys() -> None:
+    def count_steps(key_count: int) -> int:
+        steps = itertools.count()
+
+        def trace(*_: object) -> Any:
+            next(steps)
+            return trace
+
+        text = "".join(f"k{number}: 1\n" for number in range(key_count)) * 2
+        former = sys.gettrace()
+        sys.settrace(trace)
+        try:
+            read_yaml(text, "file")
+        finally:
+            sys.settrace(former)
+        return next(steps)
+
+    assert count_steps(500) < 11 * count_steps(50)
