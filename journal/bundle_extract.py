@@ -16,7 +16,7 @@ import zlib
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Literal, NamedTuple, Protocol
+from typing import Any, Literal, NamedTuple
 
 from pydantic import ValidationError
 
@@ -33,9 +33,22 @@ from regnal.journal.bundle_manifest import (
     MAXIMUM_MANIFEST_SIZE,
     Manifest,
 )
+from regnal.journal.expansion import (
+    MAXIMUM_JOURNAL_RATIO,
+    ExpansionLimit,
+    ImplausibleExpansion,
+    LimitedOutput,
+    Readable,
+)
+from regnal.journal.paths import parse_segment_path
 from regnal.journal.progress import Progress, ignore_progress
 from regnal.journal.restores import RESTORES_FILE
-from regnal.journal.segment_input import describe_read_error, open_regular_file
+from regnal.journal.segment_input import (
+    READ_ERRORS,
+    describe_read_error,
+    open_regular_file,
+    open_segment,
+)
 from regnal.journal.stop_marker import mark_stopped
 from regnal.messages.base import Bytes
 
@@ -43,14 +56,6 @@ MAXIMUM_SIZE: Bytes = 16 * 1024**3
 """Maximum total size of the extracted files."""
 
 MAXIMUM_FILES = 100_000
-
-MAXIMUM_RATIO = 200
-"""Maximum compression ratio. Journals of idle members compress about 20 to 1; a much
-higher ratio indicates a decompression bomb.
-"""
-
-RATIO_CHECK_THRESHOLD: Bytes = 64 * 1024**2
-"""Extracted size below which the compression ratio is not checked."""
 
 RESERVED_FREE_SPACE: Bytes = 256 * 1024**2
 """Free space that must remain on the target's file system."""
@@ -61,6 +66,8 @@ MAXIMUM_REPORTED_DEFECTS = 20
 _NAME = re.compile(
     r"(?:\./)?(([0-9]{4})/(?:journal-[0-9]{12}\.(?:jsonl|jsonl\.gz|pin)|quiet\.jsonl))"
 )
+
+_CHECKED_HEAD: Bytes = 256 * 1024
 
 _GZIP_MAGIC = b"\x1f\x8b"
 
@@ -139,16 +146,36 @@ def unpack_stream(
     extraction = _Extraction(name, target)
     raw = _CountingReader(source, on_progress)
     buffered = io.BufferedReader(raw, CHUNK_SIZE)
+    stream: Readable = buffered
     try:
-        is_compressed = buffered.peek(2)[:2] == _GZIP_MAGIC
-        stream = gzip.GzipFile(fileobj=buffered) if is_compressed else buffered
-        for entry in read_entries(_LimitedReader(name, stream, raw)):
+        if buffered.peek(2)[:2] == _GZIP_MAGIC:
+            limit = ExpansionLimit(buffered, MAXIMUM_JOURNAL_RATIO)
+            stream = LimitedOutput(gzip.GzipFile(fileobj=limit, mode="rb"), limit)
+        for entry in read_entries(_LimitedReader(name, stream)):
             extraction.extract(entry)
+    except ImplausibleExpansion as error:
+        raise BundleRejected(f"{name} is not a plausible bundle: {error}") from error
     except EOFError as error:
         extraction.mark_truncated(f"is not complete: {error}")
     except (zlib.error, gzip.BadGzipFile, InvalidArchive) as error:
         extraction.mark_truncated(f"cannot be read to its end: {error}")
     return extraction.finish()
+
+
+def _check_expansion(path: Path) -> None:
+    """Raise ImplausibleExpansion if the file is a compressed segment that begins like a
+    decompression bomb. Its readers check the rest, and report any other damage.
+    """
+    segment = parse_segment_path(path)
+    if segment is None or not segment.is_compressed:
+        return
+    try:
+        with open_segment(segment) as file:
+            file.read(_CHECKED_HEAD)
+    except ImplausibleExpansion:
+        raise
+    except READ_ERRORS:
+        return
 
 
 class _CountingReader(io.RawIOBase):
@@ -175,17 +202,12 @@ class _CountingReader(io.RawIOBase):
         return len(chunk)
 
 
-class _Stream(Protocol):
-    def read1(self, size: int, /) -> bytes: ...
-
-
 class _LimitedReader:
-    """A reader of the decompressed data that enforces the size and ratio limits."""
+    """A reader of the decompressed data that enforces the size limit."""
 
-    def __init__(self, name: str, stream: _Stream, raw: _CountingReader) -> None:
+    def __init__(self, name: str, stream: Readable) -> None:
         self._name = name
         self._stream = stream
-        self._raw = raw
         self._count: Bytes = 0
 
     def read(self, size: Bytes) -> bytes:
@@ -196,11 +218,6 @@ class _LimitedReader:
             raise BundleRejected(
                 f"{self._name} is too large: it unpacks to more than {MAXIMUM_SIZE} "
                 "bytes; export a shorter period"
-            )
-        if self._count > max(RATIO_CHECK_THRESHOLD, MAXIMUM_RATIO * self._raw.count):
-            raise BundleRejected(
-                f"{self._name} unpacks to more than {MAXIMUM_RATIO} times its size, "
-                "which is implausible for a journal; it may be a decompression bomb"
             )
         return chunk
 
@@ -293,6 +310,7 @@ class _Extraction:
                     file.write(chunk)
         finally:
             self._digests[name] = digest.hexdigest()
+        _check_expansion(self._target / name)
 
     def _write_restore_steps(self, manifest: Manifest) -> None:
         for journal in manifest.journals:

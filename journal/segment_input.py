@@ -16,6 +16,7 @@ from typing import Any, BinaryIO, cast
 
 from pydantic_core import from_json
 
+from regnal.journal.expansion import MAXIMUM_JOURNAL_RATIO, ExpansionLimit
 from regnal.journal.paths import RecordNumber, Segment
 from regnal.messages.base import Bytes
 
@@ -105,9 +106,7 @@ def first_record(segment: Segment) -> dict[str, Any]:
 
 
 def _open_compressed(path: Path) -> BinaryIO:
-    with open_regular_file(path):
-        pass  # Only check that it exists and is a regular file.
-    reader = _TolerantGzipReader(gzip.GzipFile(path, "rb"))
+    reader = _TolerantGzipReader(open_regular_file(path))
     return cast(BinaryIO, io.BufferedReader(reader, _BUFFER))
 
 
@@ -118,8 +117,10 @@ class _TolerantGzipReader(io.RawIOBase):
     slower at reading lines.
     """
 
-    def __init__(self, file: gzip.GzipFile) -> None:
-        self._file = file
+    def __init__(self, compressed: BinaryIO) -> None:
+        self._compressed = compressed
+        self._limit = ExpansionLimit(compressed, MAXIMUM_JOURNAL_RATIO)
+        self._file = gzip.GzipFile(fileobj=self._limit, mode="rb")
 
     def readable(self) -> bool:
         return True
@@ -134,10 +135,11 @@ class _TolerantGzipReader(io.RawIOBase):
         return self._file.tell()
 
     def readinto(self, buffer: Any) -> int:
-        chunk = self._file.read1(len(buffer))
+        chunk = self._limit.check(self._file.read1(len(buffer)))
         buffer[: len(chunk)] = chunk
         return len(chunk)
 
     def close(self) -> None:
         self._file.close()
+        self._compressed.close()
         super().close()

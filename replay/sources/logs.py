@@ -11,11 +11,18 @@ import zlib
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import BinaryIO, Protocol
+from typing import BinaryIO, cast
 
 import webencodings
 
 from regnal.bridges.host.files import is_regular_file
+from regnal.journal.expansion import (
+    MAXIMUM_LOG_RATIO,
+    ExpansionLimit,
+    ImplausibleExpansion,
+    LimitedOutput,
+    Readable,
+)
 from regnal.journal.progress import Progress
 from regnal.messages.base import Bytes
 from regnal.replay.logs.log_events import LogFileReader
@@ -59,21 +66,16 @@ MAX_FILES = 2000
 LOG_FILE_NAME = re.compile(r"(?i)(?:log|\.csv|\.json)(?:[-.\d]|$|\.(?:gz|bz2|xz))")
 
 
-class Readable(Protocol):
-    """A readable byte stream, which may decompress its input."""
-
-    def read1(self, size: int = -1, /) -> bytes: ...
-
-
 def _decompress(raw: BinaryIO) -> Readable:
     buffered = io.BufferedReader(io.FileIO(raw.fileno(), closefd=False), CHUNK)
+    limit = ExpansionLimit(buffered, MAXIMUM_LOG_RATIO)
     match buffered.peek(2)[:2]:
         case b"\x1f\x8b":
-            return gzip.GzipFile(fileobj=buffered)
+            return LimitedOutput(gzip.GzipFile(fileobj=limit, mode="rb"), limit)
         case b"BZ":
-            return bz2.BZ2File(buffered)
+            return LimitedOutput(bz2.BZ2File(limit), limit)
         case b"\xfd7":
-            return lzma.LZMAFile(buffered)
+            return LimitedOutput(lzma.LZMAFile(cast(BinaryIO, limit)), limit)
         case _:
             return buffered
 
@@ -148,7 +150,7 @@ def find_in_pipe(request: SourceRequest, collected: CollectedSources) -> None:
 def find_in_log(
     path: Path, request: SourceRequest, collected: CollectedSources
 ) -> bool:
-    """Read the file into `collected`, and return True if it is a log. May raise OSError."""
+    """Read the file into `collected`, and return False if it is not a log. May raise OSError."""
     status = path.stat()
     year = datetime.fromtimestamp(status.st_mtime, UTC).year
     with path.open("rb") as raw:
@@ -205,12 +207,22 @@ def _read(
     request: SourceRequest,
     collected: CollectedSources,
 ) -> bool:
+    is_rejected = False
+
     def read_intact_lines() -> Iterator[str]:
+        nonlocal is_rejected
         try:
             yield from _read_lines(_decompress(raw), name, size, request.progress)
         except DAMAGE as error:
             text = (
                 f"{name} is damaged or truncated: {error}; the preceding lines are used"
+            )
+            collected.add_problem("log_damaged", name, text)
+        except ImplausibleExpansion as error:
+            is_rejected = True
+            text = (
+                f"{name} was not read to its end: {error}; if you trust it, decompress it "
+                "and specify the result"
             )
             collected.add_problem("log_damaged", name, text)
 
@@ -221,7 +233,7 @@ def _read(
     if reader.parsed and all(log.is_irrelevant for log in logs):
         text = f"{name} is a log, but contains nothing about a failover"
         collected.add_problem("no_journal", name, text)
-    return reader.parsed > 0
+    return reader.parsed > 0 or is_rejected
 
 
 def _read_lines(

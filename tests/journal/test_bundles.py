@@ -25,6 +25,7 @@ from regnal.journal.bundle_output import (
     BundleMetadata,
     write_bundle,
 )
+from regnal.journal.expansion import UNCHECKED_SIZE
 from regnal.journal.paths import list_segments
 from regnal.journal.pins import pin
 from regnal.journal.reader import JournalWindow
@@ -350,15 +351,13 @@ def test_decompression_bomb_is_rejected_before_it_fills_the_disk(
 ) -> None:
     bundle = tmp_path / "bundle"
     with gzip.open(bundle, "wb") as file:
-        file.write(
-            tar_header("0001/quiet.jsonl", 2 * bundle_extract.RATIO_CHECK_THRESHOLD)
-        )
-        for _ in range(2 * bundle_extract.RATIO_CHECK_THRESHOLD // 2**20):
+        file.write(tar_header("0001/quiet.jsonl", 2 * UNCHECKED_SIZE))
+        for _ in range(2 * UNCHECKED_SIZE // 2**20):
             file.write(bytes(2**20))
     with pytest.raises(BundleRejected, match="times its size"):
         unpack_bundle(bundle, tmp_path / "out")
     written = (tmp_path / "out" / "0001" / "quiet.jsonl").stat().st_size
-    assert written <= bundle_extract.RATIO_CHECK_THRESHOLD
+    assert written <= UNCHECKED_SIZE
 
 
 def test_number_of_reported_problems_is_limited(tmp_path: Path) -> None:
