@@ -57,6 +57,7 @@ nav:
       - regnalctl: regnalctl.md
       - The console: console.md
       - Causes of incidents: causes.md
+      - Size and rate limits: limits.md
       - REST, metrics and Python: api.md
       - Interfaces and compatibility: contracts.md
       - The wire contract: wire-contract.md

@@ -123,6 +123,7 @@ SCENARIOS = {
 NO_FEATURE = {
     "index.md": "lists the other pages",
     "concepts.md": "defines terms",
+    "limits.md": "lists constants",
     "compare.md": "reports measurements",
     "changelog.md": "lists changes",
 }
