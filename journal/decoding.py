@@ -44,6 +44,7 @@ UPCASTERS: Mapping[tuple[str, int], Upcaster] = {
     ("leader_acquired", 1): upcast_unchanged,
     ("leader_renewed", 1): upcast_unchanged,
     ("release_leader", 1): upcast_unchanged,
+    ("pin_journal", 1): upcast_unchanged,
 }
 """Upcasters by message kind and source version. Each new message version needs an entry
 here and a journal with the old version in tests/journals/.

@@ -20,7 +20,9 @@ class JournalOptions:
     """Age at which a segment is sealed regardless of its size."""
 
     keep_bytes: Bytes = 1024 * MEBIBYTE
-    """Total size limit. The oldest sealed segments are removed, except pinned ones."""
+    """Size limit of the pinned segments, and separately of all others. The oldest sealed
+    segments are removed.
+    """
 
     keep_age: Seconds = 30 * DAY
     """Age at which a sealed segment is removed, unless it is pinned."""

@@ -1,7 +1,7 @@
 """Pins, which protect segments from retention while incidents need them.
 
 A pin is a file next to its segment, such as `{"incidents":["reign-4711"]}`. Retention
-keeps a pinned segment for up to `keep_pinned_age`. The file is removed with its last
+has separate limits for pinned segments. The file is removed with its last
 incident. Any other content, such as a `reason` written by an earlier release or by an
 administrator, is preserved and pins the segment until the file is removed manually.
 """
@@ -48,20 +48,29 @@ class Pins:
         self._directory = directory
         self._lock = threading.Lock()
         self._first: dict[IncidentName, RecordNumber] = {}
-        """For each incident, the first record of the first segment that it pins."""
+        """For each ongoing incident, the first record of the first segment that it pins."""
 
-    def pin_since(self, incident: IncidentName, since: str) -> None:
-        """Pin all current and future segments from `since` on, until `release` is
-        called.
+    def cover(
+        self, incident: IncidentName, since: str, until: str | None = None
+    ) -> None:
+        """Pin the segments of a period until `release` is called, and unpin later ones.
 
-        `since` has the format of `format_wall_time`. Raises OSError.
+        Future segments are pinned only if `until` is None. The times have the format of
+        `format_wall_time`. Raises OSError.
         """
         with self._lock:
-            found = segments_in_window(self._directory, JournalWindow(since=since))
-            if found:
+            self._first.pop(incident, None)
+            window = JournalWindow(since=since, until=until)
+            found = segments_in_window(self._directory, window)
+            if not found:
+                return
+            if until is None:
                 self._first[incident] = found[0].first
             for segment in found:
                 pin(segment, incident)
+            for segment in list_segments(self._directory):
+                if segment.first > found[-1].first and segment.is_pinned:
+                    unpin(segment, incident)
 
     def release(self, incident: IncidentName) -> None:
         """Remove the incident from all pins. Raises OSError."""

@@ -1,7 +1,8 @@
 """Compress and expire sealed segments in a background thread.
 
-Segments are removed by age and by total size, oldest first. A segment that is pinned
-for an incident is kept until it is unpinned or reaches `keep_pinned_age`.
+Segments are removed by age and by total size, oldest first. The segments that are pinned
+for incidents have a longer age limit, and their size is counted separately, so that neither
+kind displaces the other. A journal therefore takes up to twice `keep_bytes`.
 """
 
 import gzip
@@ -9,12 +10,14 @@ import logging
 import os
 import shutil
 import threading
-from collections.abc import Callable, Iterator
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator
 from itertools import pairwise
 from pathlib import Path
 from queue import SimpleQueue
 from typing import NamedTuple
 
+from regnal.journal.chain_check import ChainVerifier
 from regnal.journal.hlc import Microseconds
 from regnal.journal.options import JournalOptions
 from regnal.journal.paths import (
@@ -26,6 +29,8 @@ from regnal.journal.paths import (
     sync_directory,
 )
 from regnal.journal.pins import Pins
+from regnal.journal.reader import JournalRecord, SegmentReader
+from regnal.journal.segment_input import first_record
 from regnal.journal.tail import read_tail
 from regnal.messages.base import Bytes, Seconds
 
@@ -66,24 +71,33 @@ def compress(path: Path) -> Path:
 
 def expired_segments(
     directory: Path, options: JournalOptions, wall: Microseconds
-) -> Iterator[tuple[Segment, ExpiredRange]]:
+) -> Iterator[tuple[Segment, list[ExpiredRange]]]:
     """Yield the segments to remove, never including the newest. Raises OSError.
 
-    Each comes with the entire range that is missing after its removal, including
-    earlier removals, because the records that reported those expire too.
+    Each comes with the ranges to record, because the records that report removals expire
+    too: the entire range that is missing after its removal, and the other gaps that it reports.
     """
     found = list_segments(directory)
     sizes = {segment: segment.path.stat().st_size for segment in found}
-    total = sum(sizes.values())
-    kept: Segment | None = None
+    pinned = {segment for segment in found if segment.is_pinned}
+    totals: Counter[bool] = Counter()
+    for segment in found:
+        totals[segment in pinned] += sizes[segment]
+    if found and first_record(found[-1]).get("why") == "opened":
+        # A starting daemon recalls its incidents from the last segment of the previous run.
+        found = found[:-1]
+    kept: list[Segment] = []
     for segment, following in pairwise(found):
         age = wall / 1_000_000 - segment.path.stat().st_mtime
-        if not _may_remove(segment, age, total, options):
-            kept = segment
+        is_pinned = segment.is_pinned  # An incident may have begun meanwhile.
+        keep_age = options.keep_pinned_age if is_pinned else options.keep_age
+        if age <= keep_age and totals[is_pinned] <= options.keep_bytes:
+            kept.append(segment)
             continue
-        total -= sizes[segment]
-        first = 1 if kept is None else read_tail(kept).number + 1
-        yield segment, ExpiredRange(first, following.first - 1)
+        totals[segment in pinned] -= sizes[segment]
+        first = read_tail(kept[-1]).number + 1 if kept else 1
+        gaps = _read_gaps_before(segment, {one.first for one in kept}) if kept else []
+        yield segment, [*gaps, ExpiredRange(first, following.first - 1)]
 
 
 def remove(segment: Segment) -> None:
@@ -92,12 +106,17 @@ def remove(segment: Segment) -> None:
     segment.pin.unlink(missing_ok=True)
 
 
-def _may_remove(
-    segment: Segment, age: Seconds, total: Bytes, options: JournalOptions
-) -> bool:
-    if segment.is_pinned:
-        return age > options.keep_pinned_age
-    return age > options.keep_age or total > options.keep_bytes
+def _read_gaps_before(
+    segment: Segment, starts: Collection[RecordNumber]
+) -> list[ExpiredRange]:
+    """Return the removals that the segment reports and that end just before one of `starts`."""
+    with SegmentReader(segment, ChainVerifier()) as reader:
+        reported = {
+            ExpiredRange(item.fields["first"], item.fields["last"])
+            for item in reader.read()
+            if isinstance(item, JournalRecord) and item.kind == "expired"
+        }
+    return sorted(one for one in reported if one.last + 1 in starts)
 
 
 class RetentionWorker:
@@ -157,10 +176,17 @@ class RetentionWorker:
             and path.exists()
         ):
             compress(path)
-        for segment, removed_range in expired_segments(
+        for segment, ranges in expired_segments(
             self._directory, self._options, self._wall()
         ):
-            self._on_expired(
-                removed_range
-            )  # Record first: an unrecorded gap counts as damage.
+            # Record first: an unrecorded gap counts as damage.
+            for removed_range in ranges:
+                self._on_expired(removed_range)
+            if segment.is_pinned:
+                logger.warning(
+                    "Deleting the journal segment %s of an unacknowledged incident, because "
+                    "such segments exceed journal.max_size or their maximum age. Export "
+                    "the incidents that you need, and acknowledge them with regnalctl ack.",
+                    segment.path.name,
+                )
             remove(segment)

@@ -7,7 +7,7 @@ kept only as history.
 """
 
 from collections.abc import Iterable
-from typing import Literal, TypeAlias
+from typing import ClassVar, Literal, TypeAlias
 
 from regnal.messages.base import (
     Bytes,
@@ -352,13 +352,16 @@ class IncidentsRecalled(Observation):
 
 
 class PinJournal(Command):
-    """Exempt existing and future journal segments from `since` onward from deletion,
-    until `UnpinJournal`.
+    """Retain the journal segments that cover an incident, until `UnpinJournal`. A later
+    command for the same incident can set the end.
     """
 
     kind: Literal["pin_journal"] = "pin_journal"
+    version: ClassVar[int] = 2
     incident: IncidentName
     since: WallTime
+    until: WallTime | None = None
+    """The time after which segments are not retained, or None to include future ones."""
 
 
 class UnpinJournal(Command):

@@ -193,7 +193,11 @@ def _settle(
     if not settled:
         return None
     updated = queue_settled_incidents(apply_decisions(state, *settled), unsettled)
-    return RuleResult(updated, settled, {"well_since": since})
+    names = {incident.name for incident in unsettled}
+    pins = (
+        pin_command(one, state, now) for one in updated.memory.open if one.name in names
+    )
+    return RuleResult(updated, (*settled, *pins), {"well_since": since})
 
 
 def let_the_oldest_lapse(

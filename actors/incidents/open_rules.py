@@ -93,9 +93,9 @@ def relevant_since(incident: Incident, state: Incidents, now: Instant) -> WallTi
 
 
 def pin_command(incident: Incident, state: Incidents, now: Instant) -> PinJournal:
-    """Return the command to pin the journal around the incident's start."""
+    """Return the command to pin the journal from before the incident to its end."""
     since = relevant_since(incident, state, now)
-    return PinJournal(incident=incident.name, since=since)
+    return PinJournal(incident=incident.name, since=since, until=incident.settled)
 
 
 def open_when_a_reign_ends(

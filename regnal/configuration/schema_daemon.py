@@ -399,7 +399,9 @@ JOURNAL = Section(
         "max_size": Option(
             Size(minimum=1024**2),
             description=(
-                "The maximum total size of all segments. The oldest are deleted first."
+                "The maximum total size of the segments. The oldest are deleted first. "
+                "Those that cover unacknowledged incidents are counted separately, so "
+                "the journal can take twice this size."
             ),
         ),
         "patience": Option(

@@ -14,7 +14,7 @@ from pydantic_core import from_json
 from regnal.bridges.interface import Emitter
 from regnal.journal.hlc import format_wall_time
 from regnal.journal.pins import Pins
-from regnal.messages.base import Command, Message, WallTime
+from regnal.messages.base import Command, Message, Seconds, WallTime
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.incidents import (
     DropExplanation,
@@ -35,6 +35,11 @@ logger = logging.getLogger(__name__)
 MAXIMUM_SENTENCE = 500
 """Maximum number of characters kept of a verdict's sentence. The report has the full
 text.
+"""
+
+PIN_AFTER: Seconds = 60.0
+"""Margin after an incident's end in which an existing segment is still pinned. The end is
+recorded one cycle late, and the journal's clock can be ahead of the host's.
 """
 
 
@@ -114,8 +119,9 @@ class IncidentBridge:
         while (command := self._pin_queue.get()) is not None:
             try:
                 match command:
-                    case PinJournal(incident=incident, since=since):
-                        self._pins.pin_since(incident, journal_time(since))
+                    case PinJournal(incident=incident, since=since, until=until):
+                        end = journal_time(until or "", PIN_AFTER) or None
+                        self._pins.cover(incident, journal_time(since), end)
                     case UnpinJournal(incident=incident):
                         self._pins.release(incident)
             except OSError as error:
@@ -141,12 +147,13 @@ class IncidentBridge:
             self._emitter.emit(outcome, job.envelope)
 
 
-def journal_time(since: WallTime) -> str:
-    """Convert a time to the journal's format. Return an empty string, which matches all
-    records, if it is invalid.
+def journal_time(at: WallTime, offset: Seconds = 0.0) -> str:
+    """Convert a time, plus `offset`, to the journal's format. Return an empty string, which
+    precedes all records, if it is invalid.
     """
     try:
-        return format_wall_time(int(datetime.fromisoformat(since).timestamp() * 1e6))
+        seconds = datetime.fromisoformat(at).timestamp() + offset
+        return format_wall_time(int(seconds * 1e6))
     except ValueError, OverflowError:
         return ""
 

@@ -13,7 +13,7 @@ from regnal.actors.election.rules import UNEVENTFUL
 from regnal.actors.facts_update import FACT_MESSAGES
 from regnal.bridges.guard.fence_log import FENCE_LOG_NAME, parse_fencing
 from regnal.journal.chain_check import Damage
-from regnal.journal.reader import ALL_RECORDS, JournalWindow
+from regnal.journal.reader import ALL_RECORDS, JournalRecord, JournalWindow, scan
 from regnal.journal.stop_marker import is_marked_stopped
 from regnal.messages.availability import ServiceObserved
 from regnal.messages.base import Message, Seconds, kind_of
@@ -185,6 +185,13 @@ def build_history(
     ):
         builder.process(entry)
         progress(len(entry.record.line))
+    if window.until is not None and builder.has_unexplained_gaps:
+        # Retention records a removal in whichever segment is being written at the time.
+        for item in scan(directory, JournalWindow(since=window.until)):
+            if isinstance(item, JournalRecord) and item.kind == "expired":
+                builder.record_removal(item.fields["first"], item.fields["last"])
+                if not builder.has_unexplained_gaps:
+                    break
     builder.history.is_stopped = window.until is None and is_marked_stopped(directory)
     builder.read_guard_record(directory / FENCE_LOG_NAME)
     return builder.finish()
@@ -205,6 +212,9 @@ class HistoryBuilder:
 
         self._last_missing: int | None = None
         """Number of the last record that is known to be missing, or None."""
+
+        self._unexplained: list[Damage] = []
+        """The missing records whose removal by retention has not been read so far."""
 
         self._is_cut_off = False
         """True if the remaining, coalesced records follow a gap at the end of the journal."""
@@ -232,9 +242,24 @@ class HistoryBuilder:
     def record_damage(self, damage: Damage) -> None:
         if damage.what == "missing":
             self._last_missing = damage.last
+            if damage.is_serious:
+                self._unexplained.append(damage)
         self._is_cut_off |= damage.is_cut_off
         if damage.is_serious or damage.is_cut_off:
             self.history.problems.append(str(damage))
+
+    @property
+    def has_unexplained_gaps(self) -> bool:
+        return bool(self._unexplained)
+
+    def record_removal(self, first: int, last: int) -> None:
+        """Withdraw the reports of damage for the records that retention has removed."""
+        for damage in tuple(self._unexplained):
+            if first <= damage.first and damage.last <= last:
+                self._unexplained.remove(damage)
+                self.history.problems.remove(str(damage))
+                for run in self.history.runs:
+                    run.follows_removal |= run.first_record == damage.last + 1
 
     def process(self, entry: ScannedRecord) -> None:
         if self._is_cut_off:
@@ -248,6 +273,8 @@ class HistoryBuilder:
                 self._process_seal(entry)
             case "gap":
                 self._process_gap(entry)
+            case "expired":
+                self.record_removal(entry.fields["first"], entry.fields["last"])
             case "snapshot":
                 self._process_snapshot(entry)
             case "message" | "step":
@@ -297,7 +324,11 @@ class HistoryBuilder:
         return self.history
 
     def _process_start(self, entry: ScannedRecord) -> None:
-        if entry.fields.get("follows_gap") is True:
+        is_missing = self._last_missing == entry.number - 1
+        run = self._current_run()
+        if entry.fields.get("follows_gap") is True or (
+            is_missing and run is not None and run.end == "open"
+        ):
             self._end_run("missing")
         run = self._current_run()
         if run is None or run.incarnation != entry.incarnation or run.end == "missing":
@@ -315,8 +346,7 @@ class HistoryBuilder:
         run = self._current_run()
         when = BootTime(boot, entry.at)
         if run is not None and run.end == "open":
-            is_missing = self._last_missing == entry.number - 1
-            self._end_run("missing" if is_missing else "vanished")
+            self._end_run("vanished")
         self._boot = boot
         versions = fields.get("versions")
         history.runs.append(

@@ -119,6 +119,9 @@ class DaemonRun:
     scope: str = ""
     versions: dict[str, str] = field(default_factory=dict)
     end: RunEnd = "open"
+    follows_removal: bool = False
+    """True if retention has removed the records between the previous run and this one."""
+
     last_reset: str | None = None
     first_record: int = 0
     last_record: int = 0

@@ -26,7 +26,7 @@ from regnal.replay.evidence.write_intervals import (
 )
 from regnal.replay.explain.classify import analyze_incident, merge_site_losses
 from regnal.replay.explain.findings import CauseAnalysis
-from regnal.replay.explain.journal_gaps import warn_of_gaps
+from regnal.replay.explain.journal_gaps import is_in_removed_period, warn_of_gaps
 from regnal.replay.explain.minor_report import build_minor_report
 from regnal.replay.explain.outage_report import build_outage_report
 from regnal.replay.explain.report import IncidentTold, Story, Trouble
@@ -141,7 +141,10 @@ class Investigation:
 
     @cached_property
     def _all_incidents(self) -> tuple[DetectedIncident, ...]:
-        return merge_site_losses(self.evidence, find_incidents(self.evidence))
+        found = merge_site_losses(self.evidence, find_incidents(self.evidence))
+        return tuple(
+            one for one in found if not is_in_removed_period(self.evidence, one)
+        )
 
     @cached_property
     def _recorded_ids(self) -> dict[str, tuple[str, ...]]:

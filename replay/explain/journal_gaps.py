@@ -5,6 +5,7 @@ from itertools import pairwise
 
 from regnal.messages.base import Seconds
 from regnal.replay.evidence.evidence import Evidence, Timestamp
+from regnal.replay.evidence.incidents import DetectedIncident
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain.report import Trouble
 
@@ -40,6 +41,26 @@ def warn_of_gaps(evidence: Evidence) -> Iterator[Trouble]:
             "may be over. Check `regnalctl list`, and free space or repair the disk"
         )
         yield Trouble(code="JOURNAL_STOPPED", text=text)
+
+
+def is_in_removed_period(evidence: Evidence, incident: DetectedIncident) -> bool:
+    """Return True if the incident is only inferred from the states on both sides of a gap that
+    retention has left in all journals. A switchover would appear as an outage of weeks.
+    """
+    since, until = incident.started, incident.ended
+    if incident.outage is not None:
+        since, until = incident.outage.before.until, incident.outage.ended or until
+    middle = (since + until) / 2
+    is_removed = False
+    for runs in evidence.runs.values():
+        if any(run.started <= middle <= run.last for run in runs):
+            return False
+        for before, after in pairwise(runs):
+            if before.last < middle < after.started:
+                if not after.run.follows_removal:
+                    return False
+                is_removed = True
+    return is_removed
 
 
 def _format(at: Timestamp) -> str:

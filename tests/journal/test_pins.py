@@ -47,14 +47,14 @@ def start_time(segment: Segment) -> str:
 
 def test_all_segments_since_incident_start_are_pinned(journal: Path) -> None:
     started = start_time(list_segments(journal)[1])
-    Pins(journal).pin_since("reign-7", started[:-2] + "9Z")  # some microseconds later
+    Pins(journal).cover("reign-7", started[:-2] + "9Z")  # some microseconds later
     assert pinned(journal) == [[], ["reign-7"], ["reign-7"], ["reign-7"]]
 
 
 def test_a_segment_is_kept_for_each_of_its_incidents(journal: Path) -> None:
     pins = Pins(journal)
-    pins.pin_since("reign-7", "")
-    pins.pin_since("stall-1", start_time(list_segments(journal)[3]))
+    pins.cover("reign-7", "")
+    pins.cover("stall-1", start_time(list_segments(journal)[3]))
     assert pinned(journal)[3] == ["reign-7", "stall-1"]
     pins.release("reign-7")
     assert pinned(journal)[0] == []
@@ -65,7 +65,7 @@ def test_a_segment_is_kept_for_each_of_its_incidents(journal: Path) -> None:
 
 def test_later_segments_are_pinned_while_incident_is_open(journal: Path) -> None:
     pins = Pins(journal)
-    pins.pin_since("reign-7", "")
+    pins.cover("reign-7", "")
     list_segments(journal)[3].pin.unlink()
     pins.pin_new_segments()
     assert pinned(journal)[3] == ["reign-7"]
@@ -74,13 +74,21 @@ def test_later_segments_are_pinned_while_incident_is_open(journal: Path) -> None
     assert pinned(journal) == [[]] * 4
 
 
+def test_segments_after_the_end_of_an_incident_are_not_pinned(journal: Path) -> None:
+    pins = Pins(journal)
+    pins.cover("reign-7", "")  # An earlier release left its pins like this.
+    pins.cover("reign-7", "", start_time(list_segments(journal)[2]))
+    pins.pin_new_segments()
+    assert pinned(journal) == [["reign-7"], ["reign-7"], [], []]
+
+
 def test_the_work_does_not_grow_with_the_open_incidents(journal, monkeypatch):
     pins, names = Pins(journal), [f"reign-{number}" for number in range(5)]
     for name in names:
-        pins.pin_since(name, "")
+        pins.cover(name, "")
     read = Mock(wraps=pins_module._read_pin)
     monkeypatch.setattr(pins_module, "_read_pin", read)
-    pins.pin_since("stall-1", "")
+    pins.cover("stall-1", "")
     list_segments(journal)[3].pin.unlink()
     pins.pin_new_segments()
     assert read.call_count == 2 * 4
@@ -94,7 +102,7 @@ def test_releasing_unknown_pin_is_harmless(journal: Path) -> None:
 
 
 def test_pins_of_previous_daemon_can_be_released(journal: Path) -> None:
-    Pins(journal).pin_since("reign-7", "")
+    Pins(journal).cover("reign-7", "")
     Pins(journal).release("reign-7")
     assert not any(segment.pin.exists() for segment in list_segments(journal))
 
@@ -115,9 +123,9 @@ def test_foreign_pin_file_is_preserved(journal: Path, content: Any) -> None:
 
 @pytest.mark.invented_steps
 def test_a_writer_pins_what_it_writes_while_an_incident_is_open(tmp_path: Path) -> None:
-    options = replace(OPTIONS, segment_bytes=5_000, keep_bytes=10_000)
+    options = replace(OPTIONS, segment_bytes=5_000, keep_age=0)
     with speaking(tmp_path, options) as member:
-        member.writer.pins.pin_since("reign-7", "")
+        member.writer.pins.cover("reign-7", "")
         for number in range(300):
             member.emit(StoreUnreachable(error=f"{number}" * 100, unanswered_for=1.0))
             member.order("read", durable=False)

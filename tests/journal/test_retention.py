@@ -3,6 +3,7 @@
 import os
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -12,6 +13,7 @@ from regnal.journal.pins import pin, unpin
 from regnal.journal.retention import ExpiredRange, compress, expired_segments, remove
 from regnal.journal.verification import verify
 from regnal.messages.cluster import StoreUnreachable
+from regnal.replay.evidence.history_builder import build_history
 from tests.journal.builders import Member, records
 from tests.journal.member_writer import OPTIONS, speaking
 from tests.waiting import wait_for
@@ -35,9 +37,9 @@ def journal(tmp_path: Path) -> Path:
 
 def expired(journal: Path, options: JournalOptions) -> list[ExpiredRange]:
     holes = []
-    for segment, hole in list(expired_segments(journal, options, NOW * 1_000_000)):
+    for segment, ranges in list(expired_segments(journal, options, NOW * 1_000_000)):
         remove(segment)
-        holes.append(hole)
+        holes += ranges
     return holes
 
 
@@ -68,13 +70,57 @@ def test_old_segments_are_removed_except_the_newest(journal: Path) -> None:
 
 def test_a_pinned_segment_stays_until_it_is_unpinned_or_very_old(journal: Path) -> None:
     oldest = list_segments(journal)[0]
-    strict = replace(KEEP_ALL, keep_age=0, keep_bytes=0)
+    strict = replace(KEEP_ALL, keep_age=0)
     pin(oldest, "reign-7")
     expired(journal, strict)
     assert first_records(journal) == [oldest.first, first_records(journal)[-1]]
     expired(journal, replace(strict, keep_pinned_age=3.5 * DAY))
     assert oldest.first not in first_records(journal)
     assert not oldest.pin.exists()
+
+
+def test_pinned_segments_have_a_size_limit_of_their_own(journal: Path) -> None:
+    before = list_segments(journal)
+    limit = sum(one.path.stat().st_size for one in before[:2])
+    for segment in before[:2]:
+        pin(segment, "reign-7")
+    assert expired(journal, replace(KEEP_ALL, keep_bytes=limit)) == []
+    expired(journal, replace(KEEP_ALL, keep_bytes=limit - 1))
+    assert list_segments(journal) == before[1:]
+
+
+def test_last_segment_of_the_previous_run_outlasts_the_start(journal: Path) -> None:
+    """The daemon recalls its open incidents from it, however long it was down."""
+    last = list_segments(journal)[-1]
+    Member(journal).open()
+    expired(journal, replace(KEEP_ALL, keep_age=0, keep_bytes=0))
+    assert list_segments(journal)[:-1] == (last,)
+
+
+@pytest.mark.invented_steps
+def test_gaps_between_incidents_outlast_the_records_of_their_removal(
+    tmp_path: Path,
+) -> None:
+    options = replace(OPTIONS, segment_bytes=5_000, keep_age=0)
+    with speaking(tmp_path, options) as member:
+        for name in ("reign-7", "reign-8", "reign-9"):
+            pin(list_segments(tmp_path)[-1], name)
+            for _ in range(4):
+                fill_segment(member, tmp_path)
+    verdict = verify(tmp_path)
+    assert verdict.is_intact, verdict.damages
+    assert len({one.first for one in verdict.expired}) == 3
+    assert build_history(tmp_path).problems == []
+
+
+def fill_segment(member: Any, journal: Path) -> None:
+    """Write until a segment is sealed, and wait until only pinned ones precede the newest."""
+    newest = list_segments(journal)[-1]
+    while list_segments(journal)[-1].first == newest.first:
+        member.emit(StoreUnreachable(error="x" * 1000, unanswered_for=1.0))
+        member.order("read", durable=False)
+        member.writer.sync()
+    wait_for("removal", lambda: all(s.is_pinned for s in list_segments(journal)[:-1]))
 
 
 def test_unreadable_pin_prevents_removal(journal: Path) -> None:

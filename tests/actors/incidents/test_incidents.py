@@ -587,6 +587,22 @@ def test_recovered_incident_stays_open_and_pinned() -> None:
     assert len(harness.receive(WAKE, at=200.0).of(IncidentSettled)) == 1
 
 
+def test_pin_ends_with_the_incident_also_after_a_restart() -> None:
+    harness = after_failover(standby())
+    assert only(harness.of(PinJournal)).until is None
+    harness = harness.receive(WAKE, at=200.0)
+    ended = only(harness.of(IncidentSettled)).settled
+    assert only(harness.of(PinJournal)).until == ended
+    again = start_actor(INCIDENTS).receive(recalled(*harness.state.memory.incidents))
+    assert only(again.of(PinJournal)).until == ended
+
+
+def test_acknowledged_incident_is_not_pinned_again_at_its_end() -> None:
+    harness = after_failover(standby()).receive(acknowledged()).receive(WAKE, at=200.0)
+    assert harness.of(IncidentSettled)
+    assert harness.of(PinJournal) == ()
+
+
 def led_until(at: float) -> IncidentsRecalled:
     """pg1 led under the key of revision 10 when its daemon ended."""
     return IncidentsRecalled(
