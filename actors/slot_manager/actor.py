@@ -1,8 +1,9 @@
 """The slot manager, which keeps replication slots where they are needed and nowhere
 else.
 
-After each message, every rule in `RULES` that applies fires, in order. A member's slot
-is created as soon as the member has a DCS key, before its WAL receiver needs the slot.
+After each message, every rule in `RULES` that applies fires, in order (but see
+`MANY_PENDING_OPERATIONS`). A member's slot is created as soon as the member has a DCS
+key, before its WAL receiver needs the slot.
 A pending command is not repeated, and a completed one is not repeated before the next
 cycle. An active slot is never dropped (SLOT-03), and no slot is dropped while the
 leader is unknown.
@@ -31,9 +32,10 @@ from regnal.actors.slot_manager.failover_slots import (
 )
 from regnal.actors.slot_manager.leader_status import leader_status
 from regnal.actors.slot_manager.logical_sync import (
-    blocks_synchronization,
     compare_with_the_leader,
     copy_logical_slots,
+    slots_blocking_synchronization,
+    unusable_slots,
 )
 from regnal.actors.slot_manager.state import VERSION_17, DesiredSlot, SlotManager
 from regnal.actors.slot_manager.undeclared import plan_drops, record_configured_slots
@@ -85,6 +87,9 @@ def handle(
 ) -> Step[SlotManager]:
     """Update the state from one message and fire every rule that applies."""
     updated = update(before, manager, envelope.message, envelope.at)
+    is_result = isinstance(envelope.message, SlotChanged | SlotRefused)
+    if is_result and updated.awaits_many_results:
+        return Step(updated)
     updated = record_configured_slots(updated)
     if updated.is_ready:
         updated = replace(updated, wishes=compute_desired_slots(updated, envelope.at))
@@ -100,16 +105,18 @@ def create_missing_slots(manager: SlotManager, now: Instant) -> OptionalResult:
     if not manager.is_ready:
         return None
     present = {slot.name for slot in manager.slots}
+    busy = manager.busy_slots("created", now)
     missing = [
         desired
         for desired in manager.wishes
         if desired.name not in present
         and desired.may_be_created
         and not desired.by_copy
-        and manager.may_request("created", desired.name, now)
+        and desired.name not in busy
     ]
     if not missing:
         return None
+    failover = use_failover_slots(manager)
     return RuleResult(
         manager.with_pending("created", *(desired.name for desired in missing)),
         emitted=tuple(
@@ -118,7 +125,7 @@ def create_missing_slots(manager: SlotManager, now: Instant) -> OptionalResult:
                 slot_type=desired.type,
                 database=desired.database,
                 plugin=desired.plugin,
-                failover=desired.type == "logical" and use_failover_slots(manager),
+                failover=desired.type == "logical" and failover,
             )
             for desired in missing
         ),
@@ -134,12 +141,13 @@ def drop_broken_slots(manager: SlotManager, now: Instant) -> OptionalResult:
     """
     if not _may_drop(manager):
         return None
+    blocking = slots_blocking_synchronization(manager)
     broken = [
         slot
         for slot, desired in existing_desired_slots(manager)
         if not slot.active
         and matches_definition(slot, desired)
-        and (_is_broken(slot, desired) or blocks_synchronization(manager, slot))
+        and (_is_broken(slot, desired) or slot.name in blocking)
     ]
     dropped = _drop(manager, [DropSlot(name=slot.name) for slot in broken], now)
     if dropped is None or not manager.is_leader:
@@ -183,16 +191,15 @@ def advance_unused_slots(manager: SlotManager, now: Instant) -> OptionalResult:
         return None
     if not manager.is_due(manager.advanced_at, now):
         return None
+    skipped = unusable_slots(manager) | manager.busy_slots("advanced", now)
     behind = [
         (slot.name, target, desired.database)
         for slot, desired in existing_desired_slots(manager)
         if matches_definition(slot, desired)
         and not slot.active
         and not slot.synced
-        and slot.name not in manager.dead
-        and not blocks_synchronization(manager, slot)
+        and slot.name not in skipped
         for target in _advance_target(manager, slot, desired)
-        if manager.may_request("advanced", slot.name, now)
     ]
     if not behind:
         return None
@@ -275,10 +282,11 @@ def _is_unmanaged(manager: SlotManager, slot: SlotView) -> bool:
 def _drop(
     manager: SlotManager, drops: Iterable[DropSlot], now: Instant
 ) -> OptionalResult:
-    due = tuple(one for one in drops if manager.may_request("dropped", one.name, now))
+    busy = manager.busy_slots("dropped", now)
+    due = tuple(one for one in drops if one.name not in busy)
     if not due:
         return None
-    names = [one.name for one in due]
+    names = {one.name for one in due}
     return RuleResult(
         manager.with_pending("dropped", *names),
         emitted=due,

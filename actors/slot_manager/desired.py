@@ -28,11 +28,12 @@ def compute_desired_slots(
     upgrade = parse_upgrade(manager.cluster.config)
     if upgrade and upgrade.held and is_held_back(manager.cluster, upgrade.held):
         omitted.add(slot_name(upgrade.held))  # it would retain all WAL until `--finish`
+    positions = _known_positions(manager)
     desired_slots: dict[str, DesiredSlot] = {}
     for desired in (
-        *_desired_permanent_slots(manager),
-        *_desired_member_slots(manager),
-        *_desired_retained_slots(manager, now),
+        *_desired_permanent_slots(manager, positions),
+        *_desired_member_slots(manager, positions),
+        *_desired_retained_slots(manager, positions, now),
     ):
         # Skip this member's own slot, comparing slot names, not member names
         # (P-SLOT-23).
@@ -145,17 +146,23 @@ def _may_lead(manager: SlotManager) -> bool:
     return manager.settings is not None and manager.settings.tags.may_lead
 
 
-def _desired_permanent_slots(manager: SlotManager) -> list[DesiredSlot]:
+def _desired_permanent_slots(
+    manager: SlotManager, positions: dict[str, LSN]
+) -> list[DesiredSlot]:
     is_replica = not manager.is_leader
     if is_replica and not (manager.can_advance_slots and _may_lead(manager)):
         return []
-    lost = manager.upgrade.missing_slots if manager.upgrade else ()
+    assert manager.cluster is not None
+    lost = set(manager.upgrade.missing_slots if manager.upgrade else ())
+    owners = {slot_name(one.name): one for one in reversed(manager.cluster.members)}
+    has_no_copies = is_replica and depends_on_archive(manager)
     desired_slots = []
     for slot in permanent_slots(manager):
         logical = slot.type == "logical"
-        if is_replica and logical and depends_on_archive(manager):
+        if logical and has_no_copies:
             continue
-        is_used_here, position = _slot_usage(manager, slot)
+        owner = None if logical else owners.get(slot.name)
+        is_used_here, position = _slot_usage(manager, slot, owner, positions)
         desired_slots.append(
             DesiredSlot(
                 name=slot.name,
@@ -172,27 +179,31 @@ def _desired_permanent_slots(manager: SlotManager) -> list[DesiredSlot]:
     return desired_slots
 
 
-def _slot_usage(manager: SlotManager, slot: PermanentSlot) -> tuple[bool, LSN | None]:
+def _slot_usage(
+    manager: SlotManager,
+    slot: PermanentSlot,
+    owner: MemberView | None,
+    positions: dict[str, LSN],
+) -> tuple[bool, LSN | None]:
     """Return whether the slot is used on this member and, if not, its consumer's LSN.
 
-    A slot named after a member belongs to that member. If the member streams from
-    another one, the local slot is unused and would retain all WAL unless it is
+    A slot named after a member belongs to that member, its `owner`. If the member streams
+    from another one, the local slot is unused and would retain all WAL unless it is
     advanced.
     """
     assert manager.cluster is not None
-    if slot.type == "physical":
-        for member in manager.cluster.members:
-            if slot_name(member.name) != slot.name:
-                continue
-            if streams_from(member, manager.member, manager.cluster, manager.is_leader):
-                return True, None
-            return False, _position_of(manager, member)
+    if owner is not None:
+        if streams_from(owner, manager.member, manager.cluster, manager.is_leader):
+            return True, None
+        return False, _position_of(manager, owner, positions)
     if manager.is_leader:
         return True, None
-    return False, _published_position(manager, slot.name)
+    return False, positions.get(slot.name)
 
 
-def _desired_member_slots(manager: SlotManager) -> list[DesiredSlot]:
+def _desired_member_slots(
+    manager: SlotManager, positions: dict[str, LSN]
+) -> list[DesiredSlot]:
     assert manager.cluster is not None
     needs_all_slots = manager.retains_slots and (
         manager.is_leader or _may_lead(manager)
@@ -205,7 +216,7 @@ def _desired_member_slots(manager: SlotManager) -> list[DesiredSlot]:
         if streams_from(member, manager.member, manager.cluster, manager.is_leader):
             desired_slots.append(DesiredSlot(name=name))
         elif needs_all_slots:
-            position = _position_of(manager, member)
+            position = _position_of(manager, member, positions)
             desired_slots.append(
                 DesiredSlot(
                     name=name,
@@ -217,7 +228,9 @@ def _desired_member_slots(manager: SlotManager) -> list[DesiredSlot]:
     return desired_slots
 
 
-def _desired_retained_slots(manager: SlotManager, now: Instant) -> list[DesiredSlot]:
+def _desired_retained_slots(
+    manager: SlotManager, positions: dict[str, LSN], now: Instant
+) -> list[DesiredSlot]:
     """Return the slots that are retained for members whose key is gone (P-SLOT-04)."""
     if not manager.retains_slots:
         return []
@@ -234,7 +247,7 @@ def _desired_retained_slots(manager: SlotManager, now: Instant) -> list[DesiredS
         # A member that cannot lead keeps only the slots of its cascading standbys.
         if not is_absent and not _may_lead(manager):
             continue
-        position = _published_position(manager, name)
+        position = positions.get(name)
         desired_slots.append(
             DesiredSlot(
                 name=name,
@@ -253,37 +266,31 @@ def retained_names(manager: SlotManager) -> tuple[str, ...]:
     return manager.last_retained if status is None else status.retain_slots
 
 
-def _position_of(manager: SlotManager, member: MemberView) -> LSN | None:
+def _position_of(
+    manager: SlotManager, member: MemberView, positions: dict[str, LSN]
+) -> LSN | None:
     """Return the LSN of a member that streams from another one, or None if it is
     unknown.
 
     A replica prefers the leader's `status` key. The leader, or a replica for which that
     key has no entry, uses the member's own key (P-SLOT-24).
     """
-    name = slot_name(member.name)
+    position = positions.get(slot_name(member.name))
     if manager.is_leader:
         # During a DCS outage, the failsafe response is newer than the key (P-FSAFE-08).
-        return (
-            max(_failsafe_position(manager, name) or 0, member.xlog_location or 0)
-            or None
-        )
-    published = _published_position(manager, name)
-    return published if published is not None else member.xlog_location
+        return max(position or 0, member.xlog_location or 0) or None
+    return position if position is not None else member.xlog_location
 
 
-def _published_position(manager: SlotManager, name: str) -> LSN | None:
-    """Return a slot's LSN from the leader's failsafe request or its `status` key
-    (P-FSAFE-06).
+def _known_positions(manager: SlotManager) -> dict[str, LSN]:
+    """Return the LSN of each slot from the failsafe exchange or else, on a replica, from
+    the leader's `status` key (P-FSAFE-06).
     """
-    position = _failsafe_position(manager, name)
+    positions = manager.positions
     status = manager.cluster.status if manager.cluster else None
-    if position is not None or status is None or status == manager.former_status:
-        return position
-    return next((slot.lsn for slot in status.slots if slot.name == name), None)
-
-
-def _failsafe_position(manager: SlotManager, name: str) -> LSN | None:
-    return next((slot.lsn for slot in manager.positions if slot.name == name), None)
+    if not manager.is_leader and status is not None and status != manager.former_status:
+        positions += status.slots
+    return {slot.name: slot.lsn for slot in reversed(positions)}
 
 
 def cascade_chain(manager: SlotManager) -> tuple[MemberName, ...]:

@@ -9,7 +9,10 @@ from regnal.actors.slot_manager.desired import (
     is_used_by_citus,
     permanent_slots,
 )
-from regnal.actors.slot_manager.logical_sync import is_leader_or_elected, why_not_safe
+from regnal.actors.slot_manager.logical_sync import (
+    evaluate_copies,
+    is_leader_or_elected,
+)
 from regnal.actors.slot_manager.state import SlotManager
 from regnal.messages.base import Instant
 from regnal.messages.frozen import replace
@@ -89,9 +92,8 @@ def _evaluate_replica_slots(manager: SlotManager) -> tuple[SlotReadiness, ...]:
             if slot.type == "logical"
         )
     return tuple(
-        SlotReadiness(name=desired.name, reason=why_not_safe(manager, desired))
-        for desired in manager.wishes
-        if desired.by_copy
+        SlotReadiness(name=name, reason=reason)
+        for name, reason in evaluate_copies(manager).items()
     )
 
 
@@ -100,8 +102,9 @@ def _evaluate_leader_slots(manager: SlotManager) -> tuple[SlotReadiness, ...]:
     assert manager.settings is not None
     settings = manager.settings
     permanent = {slot.name for slot in permanent_slots(manager)}
+    declared = set(manager.declared)
     return tuple(
-        SlotReadiness(name=slot.name, reason=_why_not_permanent(manager, slot))
+        SlotReadiness(name=slot.name, reason=_why_not_permanent(slot, declared))
         for slot in manager.slots
         if slot.type == "logical"
         and slot.name not in permanent
@@ -111,8 +114,8 @@ def _evaluate_leader_slots(manager: SlotManager) -> tuple[SlotReadiness, ...]:
     )
 
 
-def _why_not_permanent(manager: SlotManager, slot: SlotView) -> Reason:
-    if slot.name in manager.declared:
+def _why_not_permanent(slot: SlotView, declared: set[str]) -> Reason:
+    if slot.name in declared:
         return because("SLOT_REMOVED")
     if TABLE_SYNC_SLOT.fullmatch(slot.name):
         return because("SLOT_COPIES_TABLE")

@@ -49,6 +49,7 @@ def mark_slots_for_failover(
     if not _is_primary_on_version_17(manager):
         return None
     failover = use_failover_slots(manager)
+    busy = manager.busy_slots("altered", now)
     mismatched = [
         slot
         for slot, desired in existing_desired_slots(manager)
@@ -56,7 +57,7 @@ def mark_slots_for_failover(
         and matches_definition(slot, desired)
         and not slot.active
         and slot.failover != failover
-        and manager.may_request("altered", slot.name, now)
+        and slot.name not in busy
     ]
     if not mismatched:
         return None

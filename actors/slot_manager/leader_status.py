@@ -27,7 +27,7 @@ def leader_status(manager: SlotManager, now: Instant) -> LeaderStatus | None:
     if not manager.can_advance_slots or not manager.settings.use_slots:
         return LeaderStatus(optime=status.position, roster=roster)
     members = _member_slots(manager, now) if manager.retains_slots else ()
-    permanent = tuple(slot.name for slot in permanent_slots(manager))
+    permanent = {slot.name for slot in permanent_slots(manager)}
     published = {*members, *permanent, *manager.declared}
     positions: dict[str, LSN] = {}
     for slot in status.slots:

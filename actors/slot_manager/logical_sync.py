@@ -26,7 +26,7 @@ from regnal.actors.slot_manager.state import (
     SlotManager,
 )
 from regnal.messages.base import Instant
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.messages.postgres import CopyLogicalSlots, SlotView
 from regnal.messages.reasons import Reason, because
 from regnal.messages.slots import (
@@ -38,6 +38,16 @@ from regnal.messages.slots import (
 
 HALF_OF_ALL_XIDS = 1 << 31
 TO_BE_COPIED = because("SLOT_TO_BE_COPIED")
+
+
+@frozen
+class _SlotIndex:
+    """The parts of the state that decide whether a copy is safe, by slot name."""
+
+    local: dict[str, SlotView]
+    on_leader: dict[str, LeaderSlot]
+    protected: dict[str, ProtectedSlot]
+    unusable: set[str]
 
 
 def is_older(xid: int, other: int) -> bool:
@@ -103,12 +113,15 @@ def compare_with_the_leader(
     leader = manager.cluster.leader_member
     if leader is None or not leader.conn_url:
         return None
+    if not manager.is_due(manager.compared_at, now):
+        return None
+    settled = _settled_slots(manager)
     names = tuple(
-        desired.name
-        for desired in manager.wishes
-        if desired.by_copy and not _needs_no_comparison(manager, desired)
+        name
+        for name, reason in evaluate_copies(manager).items()
+        if reason is not None or name not in settled
     )
-    if not names or not manager.is_due(manager.compared_at, now):
+    if not names:
         return None
     first = (*cascade_chain(manager), manager.member)[0]
     return RuleResult(
@@ -140,13 +153,11 @@ def copy_logical_slots(
         return None
     if any(change == "copied" for change, _ in manager.asked):
         return None
+    skipped = manager.busy_slots("copied", now).union(manager.copied)
     names = tuple(
-        desired.name
-        for desired in manager.wishes
-        if desired.by_copy
-        and why_not_safe(manager, desired) == TO_BE_COPIED
-        and desired.name not in manager.copied
-        and manager.may_request("copied", desired.name, now)
+        name
+        for name, reason in evaluate_copies(manager).items()
+        if reason == TO_BE_COPIED and name not in skipped
     )
     if not names:
         return None
@@ -157,18 +168,41 @@ def copy_logical_slots(
     )
 
 
-def blocks_synchronization(manager: SlotManager, slot: SlotView) -> bool:
-    """Return True if this slot blocks PostgreSQL from synchronizing the leader's slot
-    of that name.
+def slots_blocking_synchronization(manager: SlotManager) -> set[str]:
+    """Return the local slots that block PostgreSQL from synchronizing the leader's slot
+    of the same name.
 
-    The local slot is an earlier copy, or dates from this member's own term (P-SLOT-15).
+    Such a slot is an earlier copy, or dates from this member's own term (P-SLOT-15).
     """
-    if slot.synced or manager.is_leader or manager.compared is None:
-        return False
-    return any(
-        leader_slot.name == slot.name and _is_synchronized(manager, leader_slot)
+    if manager.is_leader or manager.compared is None:
+        return set()
+    return {slot.name for slot in manager.slots if not slot.synced} & {
+        leader_slot.name
         for leader_slot in manager.compared.slots
+        if _is_synchronized(manager, leader_slot)
+    }
+
+
+def unusable_slots(manager: SlotManager) -> set[str]:
+    """Return the slots that are unusable although pg_replication_slots does not show it."""
+    return slots_blocking_synchronization(manager).union(manager.dead)
+
+
+def evaluate_copies(manager: SlotManager) -> dict[str, Reason | None]:
+    """Return, for each desired copy, why its consumer could not continue here after a
+    failover, or None if it could.
+    """
+    copies = [desired for desired in manager.wishes if desired.by_copy]
+    if not copies:
+        return {}
+    leader_slots = manager.compared.slots if manager.compared else ()
+    index = _SlotIndex(
+        local={slot.name: slot for slot in manager.slots},
+        on_leader={slot.name: slot for slot in leader_slots},
+        protected={slot.name: slot for slot in manager.protected},
+        unusable=unusable_slots(manager),
     )
+    return {desired.name: _why_not_safe(manager, desired, index) for desired in copies}
 
 
 def _is_synchronized(manager: SlotManager, leader_slot: LeaderSlot) -> bool:
@@ -178,44 +212,31 @@ def _is_synchronized(manager: SlotManager, leader_slot: LeaderSlot) -> bool:
     return leader_slot.failover and not cascade_chain(manager)
 
 
-def _needs_no_comparison(manager: SlotManager, desired: DesiredSlot) -> bool:
-    """Return True if the copy is safe and needs no more comparisons with the leader.
+def _settled_slots(manager: SlotManager) -> set[str]:
+    """Return the slots that need no more comparisons with the leader once they are safe.
 
     From PostgreSQL 17, the leader may enable `failover` on its slot later, and an
     unsynchronized copy must then be dropped.
     """
-    slot = next((slot for slot in manager.slots if slot.name == desired.name), None)
-    is_settled = slot is not None and (
-        slot.synced
-        or manager.postgres is None
-        or manager.postgres.server_version < VERSION_17
+    is_before_17 = (
+        manager.postgres is None or manager.postgres.server_version < VERSION_17
     )
-    return is_settled and why_not_safe(manager, desired) is None
+    return {slot.name for slot in manager.slots if slot.synced or is_before_17}
 
 
-def _is_usable(manager: SlotManager, slot: SlotView) -> bool:
-    """Return True if PostgreSQL can still decode from the slot."""
-    return (
-        slot.wal_status != "lost"
-        and slot.name not in manager.dead
-        and not blocks_synchronization(manager, slot)
-    )
-
-
-def why_not_safe(manager: SlotManager, desired: DesiredSlot) -> Reason | None:
-    """Return why the slot's consumer could not continue here after a failover, or None."""
-    slot = next((slot for slot in manager.slots if slot.name == desired.name), None)
+def _why_not_safe(
+    manager: SlotManager, desired: DesiredSlot, index: _SlotIndex
+) -> Reason | None:
+    slot = index.local.get(desired.name)
+    leader_slot = index.on_leader.get(desired.name)
     if slot is not None and not matches_definition(slot, desired):
         return because("SLOT_NAME_TAKEN", found=f"{slot.database}/{slot.plugin}")
-    if slot is None or not _is_usable(manager, slot):
-        return _why_not_copied(manager, desired) or TO_BE_COPIED
+    if slot is None or slot.wal_status == "lost" or slot.name in index.unusable:
+        return _why_not_copied(manager, desired, leader_slot) or TO_BE_COPIED
     if manager.compared is None:
         return _why_not_compared(manager)
-    since = next((p for p in manager.protected if p.name == desired.name), None)
+    since = index.protected.get(desired.name)
     if since is None:
-        leader_slot = next(
-            (s for s in manager.compared.slots if s.name == desired.name), None
-        )
         is_ahead = leader_slot is not None and _is_ahead(slot, leader_slot)
         return because("SLOT_AHEAD" if is_ahead else "SLOT_ROWS_NOT_KEPT")
     if slot.synced or slot.catalog_xmin is None or since.xmin is None:
@@ -225,15 +246,14 @@ def why_not_safe(manager: SlotManager, desired: DesiredSlot) -> Reason | None:
     return None
 
 
-def _why_not_copied(manager: SlotManager, desired: DesiredSlot) -> Reason | None:
+def _why_not_copied(
+    manager: SlotManager, desired: DesiredSlot, leader_slot: LeaderSlot | None
+) -> Reason | None:
     """Return why the leader's slot cannot be copied according to the last comparison,
     or None.
     """
     if manager.compared is None:
         return _why_not_compared(manager)
-    leader_slot = next(
-        (s for s in manager.compared.slots if s.name == desired.name), None
-    )
     if leader_slot is None:
         return because("SLOT_NOT_AT_THE_LEADER")
     if (leader_slot.database, leader_slot.plugin) != (desired.database, desired.plugin):

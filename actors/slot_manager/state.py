@@ -28,6 +28,13 @@ COPY_AGAIN_AFTER: Seconds = 300.0
 A copy that another operation canceled before the restart is retried in the next cycle.
 """
 
+MANY_PENDING_OPERATIONS = 8
+"""Number of pending slot operations above which a result only updates the state.
+
+The rules examine every slot, so evaluating them after each result would take quadratic
+time. They are still evaluated for the last results, and for every other message.
+"""
+
 
 @frozen
 class AbsentMemberSlot:
@@ -241,16 +248,17 @@ class SlotManager(Facts):
             return False
         return self.applied_config in (None, self.cluster.config)
 
-    def may_request(self, change: str, name: str, now: Instant) -> bool:
-        """Return True if no operation on the slot is pending and `change` did not just
-        complete.
-        """
-        if any(asked == name for _, asked in self.asked):
-            return False
-        return all(
-            (cooldown.change, cooldown.name) != (change, name) or cooldown.until <= now
+    @property
+    def awaits_many_results(self) -> bool:
+        return len(self.asked) > MANY_PENDING_OPERATIONS
+
+    def busy_slots(self, change: str, now: Instant) -> set[str]:
+        """Return the slots for which an operation is pending or `change` just completed."""
+        return {name for _, name in self.asked} | {
+            cooldown.name
             for cooldown in self.resting
-        )
+            if cooldown.change == change and cooldown.until > now
+        }
 
     def is_due(self, last: Instant | None, now: Instant) -> bool:
         """Return True if periodic work that last ran at `last` is due again."""

@@ -37,21 +37,29 @@ MIN_GAIN: Bytes = 128 << 20
 
 def plan_drops(manager: SlotManager, unlisted: list[SlotView]) -> list[DropSlot]:
     """Return the commands for those of the inactive, unlisted slots that must go."""
-    drops = (_plan_drop(manager, slot, unlisted) for slot in unlisted)
+    if not unlisted:
+        return []
+    assert manager.postgres is not None
+    declared, primary_slots = set(manager.declared), set(manager.primary_slots)
+    retained_from = _retained_by_others(manager.postgres, unlisted)
+    drops = (
+        DropSlot(name=slot.name)
+        if slot.type == "physical" or slot.name in declared
+        else _plan_undeclared_drop(manager, slot, primary_slots, retained_from)
+        for slot in unlisted
+    )
     return [drop for drop in drops if drop is not None]
 
 
-def _plan_drop(
-    manager: SlotManager, slot: SlotView, unlisted: list[SlotView]
+def _plan_undeclared_drop(
+    manager: SlotManager, slot: SlotView, primary_slots: set[str], retained_from: LSN
 ) -> DropSlot | None:
     status, name = manager.postgres, slot.name
     assert status is not None
-    if slot.type == "physical" or name in manager.declared:
-        return DropSlot(name=name)
     if not manager.is_primary and (
         status.server_version < DECODES_ON_STANDBYS_SINCE
         or slot.failover
-        or name in manager.primary_slots
+        or name in primary_slots
     ):
         return DropSlot(name=name, reason=because("SLOT_LEFT_ON_STANDBY"))
     if slot.wal_status == "lost":
@@ -60,7 +68,7 @@ def _plan_drop(
     if disk is None or slot.restart_lsn is None or not _is_nearly_full(disk):
         return None
     # A slot that would not even double the free space is not what fills the disk.
-    gain = _retained_by_others(status, unlisted) - slot.restart_lsn
+    gain = retained_from - slot.restart_lsn
     if gain <= max(disk.free, MIN_GAIN):
         return None
     reason = because(
@@ -81,7 +89,8 @@ def _retained_by_others(status: PostgresStatus, unlisted: list[SlotView]) -> LSN
     """Return the start of the WAL that would be retained without the unlisted slots."""
     names = {slot.name for slot in unlisted}
     starts = [s.restart_lsn for s in status.slots if s.name not in names]
-    return min(filter(None, (*starts, _unarchived_from(status), status.position)))
+    starts += (_unarchived_from(status), status.position)
+    return min(filter(None, starts), default=0)
 
 
 def _unarchived_from(status: PostgresStatus) -> LSN | None:
@@ -152,18 +161,19 @@ def record_existing_slots(manager: SlotManager, status: PostgresStatus) -> SlotM
         return replace(manager, stopped_as_primary=not control.was_standby)
     logical = [slot for slot in status.slots if slot.type == "logical"]
     is_from_primary = status.is_primary or manager.stopped_as_primary
+    declared, primary_slots = set(manager.declared), set(manager.primary_slots)
     return replace(
         manager,
         stopped_as_primary=False,
         declared=tuple(
             slot.name
             for slot in logical
-            if slot.name in manager.declared and not _is_handed_over(manager, slot)
+            if slot.name in declared and not _is_handed_over(manager, slot)
         ),
         primary_slots=tuple(
             slot.name
             for slot in logical
-            if is_from_primary or slot.name in manager.primary_slots
+            if is_from_primary or slot.name in primary_slots
         ),
     )
 

@@ -233,13 +233,14 @@ def _apply_slot_change(
         )
     if change != "dropped":
         return updated
-    remaining = tuple(slot for slot in manager.slots if slot.name != name)
+    slots = manager.slots
+    index = next((i for i, slot in enumerate(slots) if slot.name == name), len(slots))
     # A consumer may create its own slot under this name at once.
     return replace(
         updated,
-        slots=remaining,
-        declared=tuple(other for other in manager.declared if other != name),
-        primary_slots=tuple(other for other in manager.primary_slots if other != name),
+        slots=slots[:index] + slots[index + 1 :],
+        declared=_without(manager.declared, name),
+        primary_slots=_without(manager.primary_slots, name),
         status_due=manager.status_due
         or (manager.has_lease and name in manager.declared),
     )
@@ -272,9 +273,22 @@ def _complete_operation(
     until = now + _cycle_interval(manager)
     if change == "copied" and cost_a_restart:
         until = now + COPY_AGAIN_AFTER
-    others = (cooldown for cooldown in manager.resting if cooldown.until > now)
+    others = manager.resting
+    if not manager.awaits_many_results:
+        others = tuple(cooldown for cooldown in others if cooldown.until > now)
     return replace(
         manager,
-        asked=tuple(pending for pending in manager.asked if pending != (change, name)),
+        asked=_without(manager.asked, (change, name)),
         resting=(*others, SlotCooldown(change, name, until)),
     )
+
+
+def _without[T](items: tuple[T, ...], item: T) -> tuple[T, ...]:
+    """Return distinct `items` without `item`.
+
+    Results arrive in the order of the commands, so the search usually ends at once.
+    """
+    if item not in items:
+        return items
+    index = items.index(item)
+    return items[:index] + items[index + 1 :]

@@ -78,6 +78,7 @@ def tell_what_does_not_fit(
     names = tuple(slot.name for slot, _ in pairs)
     if names == manager.mismatched_told:
         return None
+    reported = set(manager.mismatched_told)
     return RuleResult(
         replace(manager, mismatched_told=names),
         emitted=tuple(
@@ -87,6 +88,6 @@ def tell_what_does_not_fit(
                 configured=f"{desired.type}/{desired.database}/{desired.plugin}",
             )
             for slot, desired in pairs
-            if slot.name not in manager.mismatched_told
+            if slot.name not in reported
         ),
     )
