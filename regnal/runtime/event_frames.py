@@ -2,6 +2,7 @@
 
 import logging
 import sys
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -22,6 +23,7 @@ from regnal.journal.time_args import parse_time_argument
 from regnal.messages.base import Seconds
 from regnal.messages.identity import IdentityTuple, MemberIdentity
 from regnal.runtime.consumers import matches_patterns
+from regnal.runtime.pacing import Pace
 
 logger = logging.getLogger(__name__)
 
@@ -83,11 +85,20 @@ class ServedEvents:
     def _records(
         self, start: RecordNumber, *, stop_at_end: bool
     ) -> Iterator[JournalRecord | None]:
-        """Yield the records after `start`, and None while waiting for more."""
+        """Yield the records after `start`, and None while waiting for more.
+
+        None also interrupts a long read, in which the client may get no event. It keeps
+        the client from timing out, and ends the read if the client has left.
+        """
         previous: RecordNumber = 0
+        pace, heartbeat_at = Pace(), time.monotonic() + HEARTBEAT
         for item in follow(self._directory, JournalWindow(after=start)):
             if isinstance(item, JournalRecord):
                 yield item
+                pace.pause_if_due()
+                if time.monotonic() >= heartbeat_at:
+                    yield None
+                    heartbeat_at = time.monotonic() + HEARTBEAT
             elif isinstance(item, int):
                 if stop_at_end:
                     return

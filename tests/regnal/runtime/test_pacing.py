@@ -1,0 +1,41 @@
+"""Tests for the pauses of threads that compute for clients."""
+
+import itertools
+import time
+from pathlib import Path
+
+import pytest
+
+from regnal.bridges.http.event_stream import parse_event_query
+from regnal.runtime import event_frames, pacing
+from regnal.runtime.pacing import MAXIMUM_PAUSE, SLICE, Pace
+
+JOURNAL = Path(__file__).parents[2] / "journals" / "0.1.0-demo" / "pg2"
+
+
+@pytest.mark.parametrize(
+    ("worked", "expected"),
+    [(SLICE / 2, []), (SLICE, [2 * SLICE]), (10.0, [MAXIMUM_PAUSE])],
+)
+def test_thread_pauses_once_for_its_work(worked: float, expected: list[float]) -> None:
+    cpu_times = itertools.chain([0.0], itertools.repeat(worked))
+    pauses: list[float] = []
+    pace = Pace(cpu_times.__next__, pauses.append)
+    pace.pause_if_due()
+    pace.pause_if_due()
+    assert pauses == expected
+
+
+def test_long_search_for_events_pauses_and_sends_heartbeats(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    pauses: list[float] = []
+    monkeypatch.setattr(pacing, "SLICE", 0.0)
+    monkeypatch.setattr(event_frames, "HEARTBEAT", 0.0)
+    monkeypatch.setattr(
+        event_frames, "Pace", lambda: Pace(time.thread_time, pauses.append)
+    )
+    source = event_frames.ServedEvents(JOURNAL, ("demo", "pg2"), lambda *_: True)
+    frames = list(source.events(parse_event_query("follow=false&member=nobody", ""), 0))
+    assert set(frames) == {None}
+    assert len(pauses) == len(frames) > 10
