@@ -1,11 +1,12 @@
 """Run short SQL commands on the server, in parallel with long-running operations.
 
 One thread handles fast commands (synchronous standbys, physical slots, replay), and
-another handles potentially slow ones (logical slots), so that a slot operation never
-delays commits.
+another handles potentially slow ones (logical slots). Other commands overtake the queued
+slot commands, so that neither a slow slot nor a large number of slots delays commits.
 """
 
 import contextlib
+import itertools
 import logging
 import queue
 import threading
@@ -133,15 +134,27 @@ def may_take_long(command: SqlCommand) -> bool:
             return False
 
 
+def _is_urgent(command: SqlCommand) -> bool:
+    """Return True if commits or a failover may wait for the command. No such command
+    depends on a slot.
+    """
+    return isinstance(
+        command, SetSynchronousStandbys | ResumeReplay | StopReceiving | ReceiveAgain
+    )
+
+
 class _Worker:
     """A worker thread, which holds a session only while it executes a command."""
 
     def __init__(self, name: str, server: LocalServer, emitter: Emitter) -> None:
         self._server = server
         self._emitter = emitter
-        self._inbox: queue.SimpleQueue[Envelope[SqlCommand] | None] = (
-            queue.SimpleQueue()
-        )
+        self._inbox: queue.PriorityQueue[
+            tuple[bool, int, Envelope[SqlCommand] | None]
+        ] = queue.PriorityQueue()
+        """Whether each command can wait, its number, and the command or None to exit."""
+
+        self._numbers = itertools.count()
         self._cancel = CancelToken()
         self._sessions = ExecutorSession(server)
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
@@ -151,15 +164,16 @@ class _Worker:
 
     def stop(self) -> None:
         self._cancel.cancel("the daemon is shutting down")
-        self._inbox.put(None)
+        self._inbox.put((True, next(self._numbers), None))
         self._thread.join()
         self._cancel.close()
 
     def submit(self, envelope: Envelope[SqlCommand]) -> None:
-        self._inbox.put(envelope)
+        can_wait = not _is_urgent(envelope.message)
+        self._inbox.put((can_wait, next(self._numbers), envelope))
 
     def _run(self) -> None:
-        while (envelope := self._inbox.get()) is not None:
+        while (envelope := self._inbox.get()[-1]) is not None:
             outcomes: tuple[Message, ...]
             try:
                 outcomes = self._perform(envelope.message)

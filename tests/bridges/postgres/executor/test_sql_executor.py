@@ -418,6 +418,23 @@ def test_waiting_logical_slot_creation_does_not_block_other_commands(
 
 
 @pytest.mark.server
+def test_synchronous_standbys_are_set_before_queued_slot_commands(
+    primary: MemberHarness,
+) -> None:
+    """Creating 1,000 slots takes many seconds, for which commits must not wait."""
+    blocker = primary.open_transaction("LOCK TABLE pg_replication_slots")
+    primary.send(DropSlot(name="blocked"))
+    queued = [primary.send(CreateSlot(name="pg2")), primary.send(DropSlot(name="pg2"))]
+    urgent = primary.send(set_to(""))
+    blocker.close()
+
+    assert all(isinstance(primary.outcome_of(one), SlotChanged) for one in queued)
+    ids = [one.id for one in (urgent, *queued)]
+    causes = [entry.cause for entry in primary.emitter.emitted if entry.cause in ids]
+    assert causes == ids
+
+
+@pytest.mark.server
 def test_paused_replay_is_resumed(pair: tuple[MemberHarness, MemberHarness]) -> None:
     _, standby = pair
     sql(standby.options, "SELECT pg_wal_replay_pause()")
