@@ -398,3 +398,15 @@ def test_browser_without_a_certificate_is_told_how_to_get_a_report(signer):
         assert page.status == 403
         assert "regnal certificates" in page.text
         assert api.request("GET", path).text == "client certificate required"
+
+
+@pytest.mark.parametrize(("size", "status"), [(1 << 20, 200), (6 << 20, 413)])
+def test_large_body_gets_its_response_over_tls(
+    signer: CertificateAuthority, size: int, status: int
+) -> None:
+    with (
+        serving_tls(signer, with_tls(signer)) as api,
+        contextlib.closing(api.connect()) as client,
+    ):
+        client.request("POST", "/reload", b"{}".ljust(size))
+        assert read_response(client).status == status
