@@ -2,7 +2,7 @@
 
 from regnal.actors.shared.cross_site import REMOTE_MODES, effective_mode, is_remote
 from regnal.actors.step import Step
-from regnal.actors.sync_standby_manager.spelling import member_spelling
+from regnal.actors.sync_standby_manager.spelling import member_spellings
 from regnal.actors.sync_standby_manager.state import SyncManager
 from regnal.messages.application_name import sender_key
 from regnal.messages.frozen import replace
@@ -74,7 +74,7 @@ def announce_cross_site(step: Step[SyncManager]) -> Step[SyncManager]:
     changed = CrossSiteChanged(
         site=manager.settings.site,
         is_cross_site=is_cross_site,
-        standbys=tuple(member_spelling(manager, name) for name in value.names),
+        standbys=member_spellings(manager, value.names),
     )
     return replace(
         step,

@@ -20,7 +20,7 @@ from regnal.actors.sync_standby_manager.heartbeat_targets import (
     targets_among,
 )
 from regnal.actors.sync_standby_manager.plan import Voters
-from regnal.actors.sync_standby_manager.spelling import member_spelling
+from regnal.actors.sync_standby_manager.spelling import member_spellings
 from regnal.actors.sync_standby_manager.state import SyncManager
 from regnal.actors.sync_standby_manager.takeover_state import PromotionPreparation
 from regnal.messages.application_name import (
@@ -156,7 +156,7 @@ def _build_first_standbys(
     assert manager.promotion is not None
     assert manager.promotion.lsn is not None
     return FirstStandbys(
-        names=tuple(member_spelling(manager, name) for name in first.names),
+        names=member_spellings(manager, first.names),
         takeover_after=command.after,
         former_leader=manager.former_key.leader if manager.former_key else None,
         timeline=manager.postgres.end_timeline,

@@ -30,7 +30,7 @@ from regnal.actors.sync_standby_manager.situation import (
     sync_situation,
     usable_standbys,
 )
-from regnal.actors.sync_standby_manager.spelling import format_value, member_spelling
+from regnal.actors.sync_standby_manager.spelling import format_value, member_spellings
 from regnal.actors.sync_standby_manager.state import UNKNOWN_REVISION, SyncManager
 from regnal.actors.sync_standby_manager.update import FOLLOWER_TIMEOUT, POLL_TIMER
 from regnal.messages.application_name import PLACEHOLDER, sender_key
@@ -416,7 +416,7 @@ def write_sync_key(
     permission.
     """
     assert manager.settings is not None
-    standbys = tuple(sorted(member_spelling(manager, name) for name in voters.names))
+    standbys = tuple(sorted(member_spellings(manager, voters.names)))
     command = WriteSync(
         leader=manager.member,
         standbys=standbys,

@@ -1,5 +1,7 @@
 """Spell normalized standby names as the members and PostgreSQL do."""
 
+from collections.abc import Iterable
+
 from regnal.actors.sync_standby_manager.state import SyncManager
 from regnal.messages.application_name import (
     sender_key,
@@ -16,15 +18,18 @@ def format_value(manager: SyncManager, value: StandbyNames) -> str:
     """Format `value` for PostgreSQL, using the members' application names."""
     if value.everybody:
         return "*"
-    names = [sender_name(member_spelling(manager, name)) for name in value.names]
+    names = [sender_name(name) for name in member_spellings(manager, value.names)]
     return standby_names_text(names, value.count, by_quorum=value.by_quorum)
 
 
-def member_spelling(manager: SyncManager, name: str) -> MemberName:
-    """Return the member's own spelling of a normalized name (SYNC-10)."""
+def member_spellings(
+    manager: SyncManager, names: Iterable[str]
+) -> tuple[MemberName, ...]:
+    """Return the members' own spellings of normalized names (SYNC-10)."""
     members = manager.cluster.members if manager.cluster else ()
     spellings = (
         *(member.name for member in members),
         *(manager.key.standbys if manager.key else ()),
     )
-    return next((s for s in spellings if sender_key(s) == name), name)
+    by_key = {sender_key(spelling): spelling for spelling in reversed(spellings)}
+    return tuple(by_key.get(name, name) for name in names)
