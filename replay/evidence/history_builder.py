@@ -229,10 +229,12 @@ class HistoryBuilder:
         """True if the last renewal was slow or unconfirmed."""
 
     def needs(self, record_type: bytes) -> bool:
-        """Return True if records with this message type or `actor/rule` are needed."""
+        """Return True if the next record is needed (see `RecordFilter`)."""
         actor, slash, rule = record_type.partition(b"/")
         if not slash:
             return record_type in _NEEDED_TYPES
+        if actor == b"snapshot":  # Snapshots are most of an idle member's journal.
+            return self._lacks_state or rule.decode() == READ_ONLY_WATCHER.name
         if record_type == UNCONFIRMED_WAL_STEP:
             return True
         if actor != b"election" or not rule:
@@ -388,6 +390,10 @@ class HistoryBuilder:
             f"{lost} records are missing before record {entry.number}: {why}"
         )
 
+    @property
+    def _lacks_state(self) -> bool:
+        return self._needs_snapshot or not self.history.settings
+
     def _process_snapshot(self, entry: ScannedRecord) -> None:
         """Take the kind of writer from an actor snapshot, and also the member's state if
         the preceding records were not read.
@@ -395,8 +401,7 @@ class HistoryBuilder:
         if entry.fields.get("actor") == READ_ONLY_WATCHER.name:
             self.history.is_observed = True
         state = as_dict(entry.fields.get("state"))
-        is_needed = self._needs_snapshot or not self.history.settings
-        if is_needed and as_dict(state.get("settings")):
+        if self._lacks_state and as_dict(state.get("settings")):
             self._needs_snapshot = False
             when = BootTime(self._boot, entry.at)
             self._facts.process_snapshot(state, entry, when)

@@ -26,6 +26,7 @@ parsed.
 """
 
 _TYPE = re.compile(rb'"from":"\w+","type":"(\w+)"')
+_SNAPSHOT = re.compile(rb'"kind":"snapshot","actor":"(\w+)"')
 _ACTOR = re.compile(rb'"actor":"(\w+)","heard":"[^"]*"(?:,"rule":"(\w*))?')
 
 
@@ -86,7 +87,9 @@ class ScannedRecord:
 
 
 RecordFilter = Callable[[bytes], bool]
-"""A record filter, called with the `type` of a message or the `actor/rule` of a step."""
+"""A record filter, called with the `type` of a message, the `actor/rule` of a step, or the
+`snapshot/actor` of a snapshot.
+"""
 
 
 def scan_records(
@@ -134,6 +137,9 @@ def _passes_filter(record: JournalRecord, record_filter: RecordFilter) -> bool:
     if record.kind == "step":
         match = _ACTOR.search(head)
         return match is None or record_filter(b"%b/%b" % (match[1], match[2] or b""))
+    if record.kind == "snapshot":
+        match = _SNAPSHOT.search(head)
+        return match is None or record_filter(b"snapshot/%b" % match[1])
     return True
 
 
