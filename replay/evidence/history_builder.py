@@ -185,12 +185,12 @@ def build_history(
     ):
         builder.process(entry)
         progress(len(entry.record.line))
-    if window.until is not None and builder.has_unexplained_gaps:
+    if window.until is not None and builder.has_unexplained_gaps():
         # Retention records a removal in whichever segment is being written at the time.
         for item in scan(directory, JournalWindow(since=window.until)):
             if isinstance(item, JournalRecord) and item.kind == "expired":
                 builder.record_removal(item.fields["first"], item.fields["last"])
-                if not builder.has_unexplained_gaps:
+                if not builder.has_unexplained_gaps():
                     break
     builder.history.is_stopped = window.until is None and is_marked_stopped(directory)
     builder.read_guard_record(directory / FENCE_LOG_NAME)
@@ -250,7 +250,6 @@ class HistoryBuilder:
         if damage.is_serious or damage.is_cut_off:
             self.history.problems.append(str(damage))
 
-    @property
     def has_unexplained_gaps(self) -> bool:
         return bool(self._unexplained)
 
