@@ -151,7 +151,9 @@ class ObserverHttpServer:
             if name == "events":
                 return self._events.respond(query, request.headers)
             request.ends_with_client = True
-            return await explain(self._explainer.generate, self._status.incidents(), query)
+            return await explain(
+                self._explainer.generate, self._status.incidents(), query
+            )
         except Exception:  # no request may crash the server
             logger.exception("Could not handle %s %s.", request.method, request.target)
             return text(500, "Internal error")
