@@ -36,6 +36,6 @@ def test_long_search_for_events_pauses_and_sends_heartbeats(
         event_frames, "Pace", lambda: Pace(time.thread_time, pauses.append)
     )
     source = event_frames.ServedEvents(JOURNAL, ("demo", "pg2"), lambda *_: True)
-    frames = list(source.events(parse_event_query("follow=false&member=nobody", ""), 0))
+    frames = list(source.events(parse_event_query("follow=false&member=other", ""), 0))
     assert set(frames) == {None}
     assert len(pauses) == len(frames) > 10
