@@ -2,7 +2,6 @@
 
 import contextlib
 import gc
-import json
 import select
 import socket
 import tracemalloc
@@ -109,9 +108,10 @@ def test_unfinished_bodies_are_bounded_and_do_not_block_other_requests(
         wait_for("the rejections", lambda: len(responses.poll(0)) >= 26)
         assert allocated() - before < 8 * MAXIMUM_BYTES
         assert clients[0].recv(12) == b"HTTP/1.1 503"
+        # A request displaces admitted ones only after it has been admitted itself.
+        member = stack.enter_context(send(api, LARGE_POST))
         assert api.status("/patroni") == 200
-        member = stack.enter_context(contextlib.closing(api.connect()))
-        member.request("POST", "/reload", json.dumps({}).ljust(500_000))
+        member.sendall(b"{}".ljust(MAXIMUM_BYTES))
         assert isinstance(api.daemon.next_message(), ReloadRequested)
 
 
