@@ -85,7 +85,7 @@ release-servers: venv
 	@tools/setup-test-servers $(VENV) release
 	@$(COMPILE)
 
-test: servers  ## set up everything and run the tests that are not slow (15 minutes)
+test: servers  ## set up everything and run the tests that are not slow (30 minutes)
 	$(PYTEST) -m "not slow" $(ARGS)
 
 # PYTHONPATH puts these libraries before those of $(VENV), in the tests and in all that they start.

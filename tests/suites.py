@@ -125,7 +125,7 @@ PARTS = (
         "the other scenarios, and the PostgreSQL bridge", "scenarios bridges/postgres"
     ),
     Part("the recipes for applications", "applications"),
-    Part("alerts, and routine work", "monitoring"),
+    Part("alerts, routine work, and the truth of reports", "monitoring oracle"),
     Part("the model checker", "model_checker"),
     Part(
         "packages, the manual and all other tests",

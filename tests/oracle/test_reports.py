@@ -7,6 +7,7 @@ import pytest
 from regnal.replay.explain.investigation import Investigation
 from regnal.replay.simulation.faults import KINDS, parse_fault
 from regnal.replay.simulation.run import RunSpec
+from tests.examples import slow_after
 from tests.oracle.checks import check_run, check_views
 from tests.oracle.runs import MODES, NAMES, View, draw_run, format_run, parse_run
 from tests.oracle.truth import LastingFault, Period, observe
@@ -27,12 +28,18 @@ def run_of(settings, *faults):
     return RunSpec(NAMES, 9021, tuple(map(parse_fault, faults)), settings)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", slow_after(SEEDS, 40))
 def test_reports_are_true(seed):
     assert check_run(draw_run(seed, most=2)) == []
 
 
-@pytest.mark.parametrize("line", ONCE_FAILED, ids=lambda line: line.split()[0])
+def as_case(line):
+    """A run that still has errors guards no fix, so it is left to the release suite."""
+    marks = [pytest.mark.slow] if " | " in line else []
+    return pytest.param(line, marks=marks, id=line.split()[0])
+
+
+@pytest.mark.parametrize("line", list(map(as_case, ONCE_FAILED)))
 def test_run_that_once_failed_has_only_its_known_errors(line):
     run, _, known = line.partition(" | ")
     findings = check_run(parse_run(run))

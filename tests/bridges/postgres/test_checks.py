@@ -139,7 +139,10 @@ def test_wraparound_is_announced_and_then_reported_exactly(new_member):
         texts = set()
         while risks := find_risks(checks):
             texts.add(risks["TRANSACTION_IDS_LOW"])
-            sql(member.options, "SELECT txid_current()")
+            try:
+                sql(member.options, "SELECT txid_current()")
+            except psycopg2.errors.ProgramLimitExceeded:  # Autovacuum took the last ID.
+                assert find_risks(checks) == {}
 
     (text,) = texts
     assert "fewer than 1 million" in text
