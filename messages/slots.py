@@ -21,6 +21,9 @@ from regnal.messages.base import (
 )
 from regnal.messages.reasons import Reason
 
+DEFAULT_KEPT_WAL: Bytes = 128 << 20
+"""The WAL that the default `wal_keep_size` retains even without a slot."""
+
 
 class SlotNameClash(Value):
     """Members whose names map to the same replication slot name, so that they share one

@@ -17,6 +17,7 @@ from regnal.messages.host import DiskSpace
 from regnal.messages.postgres import DropSlot, PostgresStatus, SlotView
 from regnal.messages.reasons import because
 from regnal.messages.settings import SlotMatcher
+from regnal.messages.slots import DEFAULT_KEPT_WAL
 
 DECODES_ON_STANDBYS_SINCE = 160000
 
@@ -30,9 +31,6 @@ must last for one `loop_wait` and a checkpoint, but cannot be most of a small vo
 
 SEGMENT_SIZE: Bytes = 16 << 20
 SEGMENT_NAME = re.compile(r"[0-9A-F]{8}([0-9A-F]{8})([0-9A-F]{8})")
-
-MIN_GAIN: Bytes = 128 << 20
-"""The WAL that the default `wal_keep_size` retains even without a slot."""
 
 
 def plan_drops(manager: SlotManager, unlisted: list[SlotView]) -> list[DropSlot]:
@@ -69,7 +67,7 @@ def _plan_undeclared_drop(
         return None
     # A slot that would not even double the free space is not what fills the disk.
     gain = retained_from - slot.restart_lsn
-    if gain <= max(disk.free, MIN_GAIN):
+    if gain <= max(disk.free, DEFAULT_KEPT_WAL):
         return None
     reason = because(
         "SLOT_FILLS_DISK",

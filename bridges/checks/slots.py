@@ -5,12 +5,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from regnal.messages.base import Bytes
 from regnal.messages.cluster import MemberRisk
 from regnal.messages.postgres import PostgresStatus
-
-MIN_RETAINED: Bytes = 128 << 20
-"""The WAL that the default `wal_keep_size` retains even without a slot."""
+from regnal.messages.slots import DEFAULT_KEPT_WAL
 
 
 def check_slots(status: PostgresStatus | None, data_dir: Path) -> Iterator[MemberRisk]:
@@ -20,7 +17,7 @@ def check_slots(status: PostgresStatus | None, data_dir: Path) -> Iterator[Membe
     name = max(retained, key=retained.__getitem__)
     with suppress(OSError):
         free = shutil.disk_usage(data_dir / "pg_wal").free
-        if retained[name] > max(free // 2, MIN_RETAINED):
+        if retained[name] > max(free // 2, DEFAULT_KEPT_WAL):
             yield MemberRisk(
                 code="SLOT_RETAINS_WAL",
                 text=f"the WAL that the slot {name} retains exceeds half of the free disk space",

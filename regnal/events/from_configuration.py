@@ -4,6 +4,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from regnal.actors.rest.status import parse_object
 from regnal.actors.shared.config_changes import (
     SettingPath,
     find_author,
@@ -11,7 +12,7 @@ from regnal.actors.shared.config_changes import (
 )
 from regnal.events.cloudevents import EventDraft
 from regnal.events.safety import ConfigurationChanged, PauseChanged, SettingChange
-from regnal.events.translator_state import TranslatorState, is_paused, parse_object
+from regnal.events.translator_state import TranslatorState, is_paused
 from regnal.messages.masking import MASK, masked
 
 MAX_CHANGES = 100

@@ -5,13 +5,13 @@ The state is JSON-serializable. A publisher that restores it after a restart pro
 the same events as one that ran without interruption.
 """
 
-import json
 import math
 from typing import Any, Literal, NamedTuple
 
 from pydantic import Field, field_serializer, model_validator
 
 from regnal.actors.facts import Facts
+from regnal.actors.rest.status import parse_object
 from regnal.actors.shared.stale_status import ACTIVE_LEADER_ROLES
 from regnal.events.interruption_state import Interruption
 from regnal.events.stored_model import StoredModel
@@ -458,16 +458,6 @@ def unreceived_wal(
     if not change.position:
         return None
     return max(0, change.position - promotion.lsn)
-
-
-def parse_object(document: JsonText | None) -> dict[str, object]:
-    if document is None:
-        return {}
-    try:
-        content = json.loads(document)
-    except ValueError, RecursionError:
-        return {}
-    return content if isinstance(content, dict) else {}
 
 
 def _legacy_cluster(stored: dict[str, Any]) -> dict[str, Any]:

@@ -21,6 +21,7 @@ from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
 from regnal.operations.dcs_client import ClusterDCSClient
 from regnal.operations.errors import CommandError
+from regnal.operations.session import is_absent
 
 logger = logging.getLogger(__name__)
 
@@ -70,9 +71,7 @@ class ClusterMonitor:
     def is_missing(self) -> bool:
         """True if the last snapshot has no such cluster: it was removed, or never existed."""
         view = self._facts.cluster
-        if view is None or view.members or view.leader:
-            return False
-        return view.initialize is None and view.config is None
+        return view is not None and is_absent(view)
 
     def start(self) -> None:
         self._thread.start()
