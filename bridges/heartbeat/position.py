@@ -20,4 +20,5 @@ def send_position(member: MemberName, lsn: LSN, key: bytes, recipient: Sender) -
         contextlib.suppress(OSError),
         socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as one,
     ):
-        one.sendto(packet, recipient)
+        one.connect(recipient)  # an unconnected socket would listen on every address
+        one.send(packet)
