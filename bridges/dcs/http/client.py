@@ -4,6 +4,7 @@ The caller is responsible for server selection and retries.
 """
 
 import contextlib
+import functools
 import importlib.metadata
 import platform
 import ssl
@@ -102,6 +103,7 @@ def tls_files(section: DCSSection) -> TlsFiles:
     )
 
 
+@functools.cache
 def user_agent() -> str:
     version = "0"
     with contextlib.suppress(importlib.metadata.PackageNotFoundError):
