@@ -12,8 +12,8 @@ _M_MMAP_THRESHOLD = -3
 _M_ARENA_MAX = -8
 """Parameters of mallopt(3), from glibc's malloc.h."""
 
-_LARGE_BLOCK: Bytes = 128 * 1024
-"""Size from which a block has its own mapping. This is glibc's initial threshold."""
+_LARGE_BLOCK: Bytes = 256 * 1024
+"""Size from which a block has its own mapping. The buffer of an open file must be smaller."""
 
 
 def tune_malloc() -> None:

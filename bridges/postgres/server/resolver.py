@@ -9,7 +9,7 @@ file use it.
 import time
 from collections.abc import Iterator, Mapping
 
-from regnal.bridges.dns import cached_addresses, wait_for_addresses
+from regnal.bridges.dns import cached_addresses, find_addresses, wait_for_addresses
 from regnal.bridges.postgres.pgdata.connection_string import (
     DEFAULTS,
     Parameters,
@@ -73,6 +73,8 @@ def _resolve(host: str, deadline: float) -> tuple[str, ...]:
     OSError.
     """
     timeout = deadline - time.monotonic()
+    if host == "localhost":  # does not move, and a primary is probed every second
+        return find_addresses(host, timeout)
     if cached_addresses(host):
         timeout = min(timeout, CACHED_LOOKUP_TIMEOUT)
     return wait_for_addresses(host, timeout, strict=True)

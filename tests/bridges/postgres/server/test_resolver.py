@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from regnal.bridges import dns
 from regnal.bridges.postgres.server.connections import SessionFailed, connect
 from regnal.bridges.postgres.server.resolver import with_addresses
 from tests.thread_limit import limit_threads
@@ -49,6 +50,13 @@ def test_host_name_is_kept_along_with_its_address(
         "port": "5433",
         "user": "u",
     }
+
+
+def test_logins_to_the_local_server_share_a_lookup(monkeypatch):
+    monkeypatch.setattr(dns, "REFRESH_AFTER", FOREVER)
+    dns.wait_for_addresses("localhost", 5, strict=True)
+    monkeypatch.setattr(dns, "start_lookup", pytest.fail)
+    assert with_addresses({"host": "localhost"}, 5)["hostaddr"]
 
 
 def test_each_address_of_each_name_is_tried(monkeypatch: pytest.MonkeyPatch) -> None:
