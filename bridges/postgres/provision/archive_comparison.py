@@ -83,7 +83,11 @@ def is_continued_in_archive(
         archived, local = file.read_bytes(), (wal / name).read_bytes()
     finally:
         file.unlink(missing_ok=True)
-    return length > 0 and archived[:length] == local[:length] and archived != local
+    return (
+        length > 0
+        and archived.startswith(memoryview(local)[:length])
+        and archived != local
+    )
 
 
 def _compare_last_segment(
@@ -104,8 +108,11 @@ def _compare_last_segment(
     if archived is None:
         return None
     local_wal = trim_to_last_segment(local_wal, end, size)
-    archived = archived[end - segment_start - len(local_wal) : end - segment_start]
-    if fill_gaps(operation.options, local_wal, archived, end) in (None, archived):
+    parts = [
+        archived[one.start - segment_start : one.end - segment_start]
+        for one in local_wal
+    ]
+    if fill_gaps(operation.options, local_wal, parts) in (None, parts):
         return None
     return f"its WAL records before {format_lsn(end)} differ from the local ones"
 

@@ -9,7 +9,7 @@ which always serves the upstream's own history, whichever file holds it.
 
 import itertools
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Literal
@@ -20,6 +20,7 @@ from regnal.bridges.postgres.pgdata.wal_headers import (
 )
 from regnal.bridges.postgres.provision.local_wal_end import LocalWalEnd
 from regnal.bridges.postgres.provision.wal_gaps import (
+    WalRange,
     fill_gaps,
     has_conflict,
     is_page_at,
@@ -113,14 +114,14 @@ def _compare_available_wal(
     )
     try:
         try:
-            upstream_wal = fetch(end, local_wal)
+            upstream_wal = fetch(local_wal)
         except StatementFailed as error:
             if error.sqlstate != UNDEFINED_FILE:
                 raise
             # The upstream may have removed the earlier segment, so retry with only the
             # last one.
             local_wal = trim_to_last_segment(local_wal, end, segment_size(wal) or end)
-            upstream_wal = fetch(end, local_wal)
+            upstream_wal = fetch(local_wal)
         compared = _ComparedWal(local_wal, upstream_wal, end, fetch)
         return _judge(operation, local_end, compared, timeout)
     except SessionFailed as error:
@@ -137,15 +138,13 @@ def _compare_available_wal(
 class _ComparedWal:
     """The WAL of both servers that precedes `end`."""
 
-    local: bytes
-    upstream: bytes
-    end: LSN
-    fetch: Callable[[LSN, bytes], bytes]
-    """`_fetch_counterpart`, for more of the upstream's WAL."""
+    local: list[WalRange]
+    upstream: list[bytes]
+    """The counterpart of each local range."""
 
-    @property
-    def start(self) -> LSN:
-        return self.end - len(self.local)
+    end: LSN
+    fetch: Callable[[Sequence[WalRange]], list[bytes]]
+    """`_fetch_counterpart`, for more of the upstream's WAL."""
 
 
 def _judge(
@@ -155,23 +154,31 @@ def _judge(
     timeout: Seconds,
 ) -> RecordComparison:
     """Raises SessionFailed, StatementFailed and Cancelled."""
-    start, end = compared.start, compared.end
+    local, end = compared.local, compared.end
     # WAL that a standby has not replayed may have just come from this upstream, and
     # proves nothing.
-    was_sent = local_end.replayed is not None and local_end.replayed <= start
-    if was_sent or not any(compared.local[LONG_PAGE_HEADER:]):
+    if not any(any(one.content[LONG_PAGE_HEADER:]) for one in local) or (
+        local_end.replayed is not None and local_end.replayed <= local[0].start
+    ):
         return RecordComparison(
             "gone", "the upstream no longer has the WAL before the local WAL end"
         )
     subject = f"the WAL records before {format_lsn(end)}"
-    filled = fill_gaps(operation.options, compared.local, compared.upstream, end)
+    filled = fill_gaps(operation.options, local, compared.upstream)
     if filled is None:
         return RecordComparison("gone", f"{subject} have not been fetched yet")
-    difference = first_difference(filled, compared.upstream)
+    differences = (
+        one.start + offset
+        for one, offset in zip(
+            local, map(first_difference, filled, compared.upstream), strict=True
+        )
+        if offset is not None
+    )
+    difference = next(differences, None)
     if difference is None:
         return RecordComparison("same", f"{subject} are the same")
     complete_until = local_end.complete_until
-    if start + difference >= complete_until:
+    if difference >= complete_until:
         # Bytes after the last complete record, such as a partial record or the remains
         # of a recycled segment, belong to no history.
         found = summarize_local_wal(
@@ -181,12 +188,12 @@ def _judge(
             return RecordComparison(
                 "gone", "the end of the last local WAL record is unknown"
             )
-        if found.end <= start + difference:
+        if found.end <= difference:
             return RecordComparison(
                 "same", f"{subject} are the same, up to the last complete local record"
             )
         complete_until = found.end
-    span = start + difference, min(end, complete_until)
+    span = difference, min(end, complete_until)
     if _has_other_records(operation, local_end.timeline, compared, span):
         return RecordComparison("different", f"{subject} differ from the upstream's")
     return RecordComparison(
@@ -207,19 +214,32 @@ def _has_other_records(
     same segment. Raises SessionFailed, StatementFailed and Cancelled.
     """
     (difference, limit), page = span, page_size(operation.options)
-    length = limit - compared.start
-    local, upstream = compared.local[:length], compared.upstream[:length]
-    if has_conflict(local, upstream, compared.start, page):
+    if _conflicts_before(limit, compared.local, compared.upstream, page):
         return True
     wal = wal_directory(operation.options.data_dir)
     size = segment_size(wal) or page
     start = difference - difference % size
+    end = min(difference + page, limit)
     try:
-        with (wal / segment_name(timeline, start, size)).open("rb") as file:
-            local = file.read(min(difference + page, limit) - start)
+        local = _join_written(
+            _read_block(wal, timeline, size, at, min(at + READ_SIZE, end))
+            for at in range(start, end, READ_SIZE)
+        )
     except FileNotFoundError:  # a running server has just removed it
         return False
-    return has_conflict(local, compared.fetch(start + len(local), local), start, page)
+    return any(
+        _conflicts_before(end, [one], compared.fetch([one]), page) for one in local
+    )
+
+
+def _conflicts_before(
+    limit: LSN, local_wal: Sequence[WalRange], upstream_wal: list[bytes], page: Bytes
+) -> bool:
+    return any(
+        has_conflict(local[: limit - start], upstream[: limit - start], start, page)
+        for (start, local), upstream in zip(local_wal, upstream_wal, strict=True)
+        if start < limit
+    )
 
 
 def _unanswered(error: Exception) -> RecordComparison:
@@ -259,30 +279,23 @@ def _fetch_counterpart(
     operation: OperationContext,
     upstream: Upstream,
     timeline: Timeline,
-    end: LSN,
-    local_wal: bytes,
+    local_wal: Sequence[WalRange],
     timeout: Seconds,
-) -> bytes:
-    """Return the upstream's WAL at the position of `local_wal`, which ends at `end`.
+) -> list[bytes]:
+    """Return the upstream's WAL at the position of each range.
 
-    The zeros after a WAL switch are not transferred, because they are no evidence and a
-    clean shutdown can leave a whole segment of them. Raises SessionFailed,
-    StatementFailed and Cancelled.
+    Raises SessionFailed, StatementFailed and Cancelled.
     """
     deadline = time.monotonic() + timeout
-    starts = range(0, len(local_wal), READ_SIZE)
-    blocks = (local_wal[start : start + READ_SIZE] for start in starts)
-    parts, position = [], end - len(local_wal)
-    for is_zero, run in itertools.groupby(blocks, key=lambda one: one == ZEROS):
-        length = sum(map(len, run))
-        position += length
+    parts = []
+    for one in local_wal:
         remaining = max(0.001, deadline - time.monotonic())
         parts.append(
-            bytes(length)
-            if is_zero
-            else fetch_wal(operation, upstream, timeline, position, length, remaining)
+            fetch_wal(
+                operation, upstream, timeline, one.end, len(one.content), remaining
+            )
         )
-    return b"".join(parts)
+    return parts
 
 
 def fetch_wal(
@@ -312,10 +325,16 @@ def fetch_wal(
     )
 
 
-def trim_to_last_segment(records: bytes, end: LSN, size: Bytes) -> bytes:
-    """Return the part of `records`, which end at `end`, that lies in the last segment."""
-    segment_start = (end - 1) // size * size
-    return records[-(end - segment_start) :]
+def trim_to_last_segment(
+    records: Sequence[WalRange], end: LSN, size: Bytes
+) -> list[WalRange]:
+    """Return the part of `records` that lies in the last segment before `end`."""
+    first = (end - 1) // size * size
+    return [
+        WalRange(max(one.start, first), one.content[max(0, first - one.start) :])
+        for one in records
+        if one.end > first
+    ]
 
 
 def first_difference(local_wal: bytes, upstream_wal: bytes) -> int | None:
@@ -330,12 +349,15 @@ def first_difference(local_wal: bytes, upstream_wal: bytes) -> int | None:
     return None
 
 
-def read_before(wal: Path, timeline: Timeline, end: LSN) -> bytes:
-    """Return the contiguous local WAL before `end`, reading backward until there is
-    enough to compare. The result is empty if none is available.
+def read_before(wal: Path, timeline: Timeline, end: LSN) -> list[WalRange]:
+    """Return the local WAL before `end` in order, reading backward until there is enough to
+    compare. The result is empty if none is available.
+
+    The zeros after a WAL switch are omitted, because they are no evidence and can fill
+    several segments.
     """
     size = segment_size(wal)
-    parts: list[bytes] = []
+    blocks: list[WalRange] = []
     start, found = end, 0
     while (
         size
@@ -343,15 +365,36 @@ def read_before(wal: Path, timeline: Timeline, end: LSN) -> bytes:
         and found < COMPARED_BYTES
         and end - start < MAX_SEARCH_DISTANCE
     ):
-        segment_start = (start - 1) // size * size
-        part_start = max(segment_start, start - READ_SIZE)
+        block_start = max((start - 1) // size * size, start - READ_SIZE)
         try:
-            with (wal / segment_name(timeline, segment_start, size)).open("rb") as file:
-                file.seek(part_start - segment_start)
-                part = file.read(start - part_start)
+            block = _read_block(wal, timeline, size, block_start, start)
         except FileNotFoundError:  # removed, or before the start of the timeline
             break
-        parts.append(part)
-        found += 0 if part == ZEROS else len(part) - part.count(0)
-        start = part_start
-    return b"".join(reversed(parts)) if found else b""
+        if block.content != ZEROS:
+            blocks.append(block)
+            found += len(block.content) - block.content.count(0)
+        start = block_start
+    return _join_written(reversed(blocks)) if found else []
+
+
+def _read_block(
+    wal: Path, timeline: Timeline, size: Bytes, start: LSN, end: LSN
+) -> WalRange:
+    """Read a part of one segment. Raises OSError."""
+    with (wal / segment_name(timeline, start, size)).open("rb") as file:
+        file.seek(start % size)
+        return WalRange(start, file.read(end - start))
+
+
+def _join_written(blocks: Iterable[WalRange]) -> list[WalRange]:
+    """Join adjacent blocks, and omit those that have only zeros."""
+    runs: list[list[WalRange]] = []
+    for block in blocks:
+        if block.content in (ZEROS, b""):
+            continue
+        if not runs or runs[-1][-1].end != block.start:
+            runs.append([])
+        runs[-1].append(block)
+    return [
+        WalRange(run[0].start, b"".join(one.content for one in run)) for run in runs
+    ]

@@ -10,6 +10,9 @@ The upstream's files have such gaps if they were damaged, or deleted and created
 sender validates nothing.
 """
 
+from collections.abc import Sequence
+from typing import NamedTuple
+
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.control_data import read_fields
 from regnal.bridges.postgres.pgdata.wal_headers import SHORT_PAGE_HEADER, parse_page
@@ -18,22 +21,35 @@ from regnal.messages.base import LSN, Bytes
 DEFAULT_PAGE_SIZE = 8192
 
 
+class WalRange(NamedTuple):
+    """Consecutive bytes of WAL."""
+
+    start: LSN
+    content: bytes
+
+    @property
+    def end(self) -> LSN:
+        return self.start + len(self.content)
+
+
 def fill_gaps(
-    options: PostgresOptions, local_wal: bytes, other_wal: bytes, end: LSN
-) -> bytes | None:
-    """Return `local_wal` with the bytes of `other_wal` wherever it was not yet written, or
-    None if that leaves nothing to compare. Both end at `end`.
+    options: PostgresOptions, local_wal: Sequence[WalRange], other_wal: list[bytes]
+) -> list[bytes] | None:
+    """Return the content of each local range, with the bytes of its counterpart in `other_wal`
+    wherever it was not yet written. Return None if that leaves nothing to compare.
     """
-    if local_wal == other_wal:
-        return local_wal
+    if [one.content for one in local_wal] == other_wal:
+        return other_wal
     size = page_size(options)
-    start = end - len(local_wal)
-    filled, has_page = bytearray(other_wal), False
-    for offset in range(-start % size, len(local_wal) - SHORT_PAGE_HEADER + 1, size):
-        if is_page_at(local_wal, offset, start + offset):
-            written = local_wal[offset : offset + size].rstrip(b"\0")
-            filled[offset : offset + len(written)], has_page = written, True
-    return bytes(filled) if has_page else None
+    result, has_page = [], False
+    for (start, local), other in zip(local_wal, other_wal, strict=True):
+        filled = bytearray(other)
+        for offset in range(-start % size, len(local) - SHORT_PAGE_HEADER + 1, size):
+            if is_page_at(local, offset, start + offset):
+                written = local[offset : offset + size].rstrip(b"\0")
+                filled[offset : offset + len(written)], has_page = written, True
+        result.append(bytes(filled))
+    return result if has_page else None
 
 
 def has_conflict(local_wal: bytes, other_wal: bytes, start: LSN, size: Bytes) -> bool:

@@ -5,6 +5,7 @@ import dataclasses
 import os
 import shutil
 import time
+import tracemalloc
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -268,12 +269,18 @@ def test_records_before_a_wal_switch_are_compared_without_its_padding(
         return fetch_wal(*arguments)
 
     monkeypatch.setattr(record_comparison, "fetch_wal", record_length)
-    checked = standby.do(check_command(primary), DivergenceChecked)
+    tracemalloc.start()
+    try:
+        checked = standby.do(check_command(primary), DivergenceChecked)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
 
     assert checked.verdict == "can_follow"
     assert "are the same" in checked.explanation
     assert len(lengths) > 1
     assert sum(lengths) < 4 << 20
+    assert peak < 16 << 20
 
 
 @pytest.mark.slow
