@@ -170,7 +170,9 @@ def _judge(
     differences = (
         one.start + offset
         for one, offset in zip(
-            local, map(first_difference, filled, compared.upstream), strict=True
+            local,
+            map(first_difference, filled, compared.upstream, strict=True),
+            strict=True,
         )
         if offset is not None
     )
