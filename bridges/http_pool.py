@@ -1,9 +1,15 @@
 """Create the connection pools of all HTTP clients that use urllib3."""
 
+import logging
 import ssl
 from typing import Any
 
 import urllib3
+
+# A pool's size limits only the idle connections. Closing another one is no fault.
+logging.getLogger("urllib3.connectionpool").addFilter(
+    lambda record: not str(record.msg).startswith("Connection pool is full")
+)
 
 
 def create_pool(context: ssl.SSLContext | None, **options: Any) -> urllib3.PoolManager:

@@ -30,9 +30,7 @@ from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
 
 CONNECTIONS_PER_SERVER = 10
-"""Maximum number of connections kept open per server. urllib3 logs a warning for each
-additional one.
-"""
+"""Maximum number of idle connections kept open per server."""
 
 BODY_LIMIT = 64 << 20
 """Maximum response size in bytes. A cluster's keys take only a few kilobytes."""

@@ -109,7 +109,7 @@ def test_concurrent_requests_log_no_warning(
     with ThreadPoolExecutor(10) as threads:
         for _ in range(10):
             threads.submit(dcs.connect, deadline_in())
-        wait_for("all requests to arrive", lambda: len(agent.requests) >= 10)
+        wait_for("each request and its probe", lambda: len(agent.requests) >= 20)
         agent.resume()
     assert caplog.text == ""
 
