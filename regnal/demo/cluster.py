@@ -7,7 +7,7 @@ import secrets
 import signal
 import subprocess
 import sys
-import threading
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -287,15 +287,14 @@ class DemoCluster:
         """Wait until `condition` returns True. Raise `DemoFailed` on a timeout or if
         a daemon exits.
         """
-        event = threading.Event()
-        for _ in range(int(seconds / POLL_INTERVAL)):
-            if condition():
-                return
+        deadline = time.monotonic() + seconds
+        while not condition():
             self._check_daemons()
-            event.wait(POLL_INTERVAL)
-        raise DemoFailed(
-            f"timed out after {seconds:.0f} s waiting for {description}{self._log_tails()}"
-        )
+            if time.monotonic() >= deadline:
+                raise DemoFailed(
+                    f"timed out after {seconds:.0f} s waiting for {description}{self._log_tails()}"
+                )
+            time.sleep(POLL_INTERVAL)
 
     def connection_string(self) -> str:
         """Return a libpq connection string that connects to whichever member is the
