@@ -2,6 +2,7 @@
 
 import functools
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -30,7 +31,7 @@ def postgres_major() -> int:
     """Return the major version, such as 17."""
     program = postgres_programs() / "postgres"
     result = subprocess.run([program, "--version"], check=True, capture_output=True)
-    return int(result.stdout.split()[2].partition(b".")[0])
+    return int(re.findall(rb"\d+", result.stdout)[0])
 
 
 HAS_EVERY_PROGRAM = (postgres_programs() / "pg_rewind").exists()

@@ -57,7 +57,7 @@ from regnal.messages.lease import (
 from tests.bridges.dcs.conftest import OpenDCS
 from tests.bridges.dcs.members import TTL, BridgeMember, deadline_in
 from tests.bridges.dcs.raft.nodes import SharedNode
-from tests.waiting import TIMEOUT, wait_for
+from tests.waiting import FOREVER, TIMEOUT, wait_for
 
 JoinCluster = Callable[[str], BridgeMember]
 
@@ -364,7 +364,7 @@ def test_a_stuck_write_holds_up_neither_the_lease_nor_sync(join: JoinCluster) ->
 
         def __getattr__(self, name: str) -> object:
             if name == "write_history":
-                gate.wait(TIMEOUT)
+                gate.wait(FOREVER)
             return getattr(dcs, name)
 
     local.bridge._dcs = BlockingDCS()  # type: ignore[assignment]
@@ -391,7 +391,7 @@ def test_a_write_of_the_configuration_does_not_overtake_a_stuck_one(join, monkey
 
     def delay_the_first(document, revision, deadline):
         if document == documents[0]:
-            released.wait(TIMEOUT)
+            released.wait(FOREVER)
         written.append(document)
         return write(document, revision, deadline)
 

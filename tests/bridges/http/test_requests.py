@@ -37,7 +37,7 @@ from tests.bridges.http.api_harness import (
     respond_with,
     serving,
 )
-from tests.waiting import TIMEOUT
+from tests.waiting import FOREVER, TIMEOUT
 
 DEEP = b'{"a":' * 9000 + b"1" + b"}" * 9000
 
@@ -476,7 +476,7 @@ def test_slow_dns_delays_only_requests_that_need_it(
     resolved = threading.Event()
 
     def look_up(*arguments, **options):
-        resolved.wait(TIMEOUT)
+        resolved.wait(FOREVER)
         raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure")
 
     resolve = socket.getaddrinfo

@@ -279,7 +279,7 @@ def test_reads_do_not_wait_for_the_daemon(api: RunningApi) -> None:
 
     def hang(message: Message) -> None:
         stuck.set()
-        hold.wait(TIMEOUT)
+        hold.wait(FOREVER)
 
     with serving(responder=hang) as other:
         other.publish(replica())

@@ -8,7 +8,7 @@ import pytest
 
 from regnal.bridges.dcs.consul.election_probe import election_probe
 from regnal.bridges.dcs.http.supervision import RequestAbandoned, SupervisedRequest
-from tests.waiting import TIMEOUT
+from tests.waiting import FOREVER, TIMEOUT
 
 
 def supervise(leaders, attempt):
@@ -23,7 +23,7 @@ def test_request_is_abandoned_when_another_server_leads():
     ended = threading.Event()
     with pytest.raises(RequestAbandoned, match="new leader"):
         supervise(
-            chain([b'"a"', b'""'], repeat(b'"b"')), lambda *_: ended.wait(TIMEOUT)
+            chain([b'"a"', b'""'], repeat(b'"b"')), lambda *_: ended.wait(FOREVER)
         )
     ended.set()
 
