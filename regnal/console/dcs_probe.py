@@ -24,10 +24,10 @@ FAILURE_LIFETIME: Seconds = 5.0
 """The time for which a failed read counts. An open page repeats it sooner."""
 
 
-class DCSProbe[T]:
+class DCSProbe:
     """Timed reads of the DCS, one at a time. Any thread may call `is_overdue`."""
 
-    def __init__(self, read: Callable[[], T], clock: Clock) -> None:
+    def __init__(self, read: Callable[[], object], clock: Clock) -> None:
         self._read = read
         self._clock = clock
         self._unanswered_since: Instant = inf
@@ -40,19 +40,18 @@ class DCSProbe[T]:
     def is_overdue(self) -> bool:
         return self._unanswered_since + PATIENCE < self._clock() < self._counts_until
 
-    def read(self) -> T:
+    def read(self) -> None:
         """Read in this thread. The errors propagate."""
         now = self._clock()
         if now >= self._counts_until:
             self._unanswered_since = now
         self._counts_until = inf
         try:
-            result = self._read()
+            self._read()
         except BaseException:
             self._counts_until = self._clock() + FAILURE_LIFETIME
             raise
         self._counts_until = -inf
-        return result
 
     def start(self) -> None:
         """Read in the background, unless a read is recent or still in progress."""

@@ -10,9 +10,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
+from regnal.actors.rest.status import parse_object
 from regnal.bridges.http.get_handlers import OVERVIEW_INCIDENTS
 from regnal.bridges.http.member_client import MemberRequestFailed
 from regnal.console.incident_lists import (
+    EXPLANATION_FIELDS,
     IncidentsUnsupported,
     ServedIncident,
     describe_incident,
@@ -22,7 +24,7 @@ from regnal.console.incident_lists import (
     parse_incidents,
     parse_timestamp,
 )
-from regnal.console.survey import Fetch
+from regnal.console.survey import Fetch, objects_in
 from regnal.console.trends import BUCKET, BUCKET_COUNT
 from regnal.messages.base import JsonText, MemberName
 from regnal.messages.cluster import ClusterView, MemberView
@@ -45,6 +47,9 @@ class MemberIncidents:
         self._fetched: dict[MemberName, list[ServedIncident]] = {}
         self._kept: dict[MemberName, list[ServedIncident]] = {}
         """The last lists of the members that no longer respond, the oldest first."""
+
+        self._relayed: dict[str, ServedIncident] = {}
+        """The diagnoses that another console has kept, by the name of the incident."""
 
         self._own: dict[MemberName, JsonText] = {}
         self._system_identifier: str | None = None
@@ -76,8 +81,14 @@ class MemberIncidents:
             name: _keep(earlier[name], is_retired=name in settings.retired_members)
             for name in lost[-MAXIMUM_KEPT_LISTS:]
         }
+        if not is_same_cluster:
+            self._relayed = {}
         self._merge()
         self.unknown = self._describe_gaps(view, settings, own_name)
+        witness = next((one for one in queried if one.name in self._fetched), None)
+        # `regnalctl ui` is no member, so no announcement reaches it.
+        if self.unknown and witness and not own_name:
+            await self._relay_diagnoses(witness)
 
     def note_news(self, own: JsonText) -> bool:
         """Return True if the own list's settled incidents, diagnoses or acknowledgments have
@@ -117,7 +128,21 @@ class MemberIncidents:
 
     def _merge(self) -> None:
         own = {name: parse_incidents(body) for name, body in self._own.items()}
-        self.merged = merge_incidents(self._kept | self._fetched | own)
+        self.merged = tuple(
+            one if one.get("cause") else {**one, **self._relayed.get(one["name"], {})}
+            for one in merge_incidents(self._kept | self._fetched | own)
+        )
+
+    async def _relay_diagnoses(self, member: MemberView) -> None:
+        """Take the diagnoses of unresponsive members from this member's console."""
+        with suppress(MemberRequestFailed):
+            overview = parse_object(await self._fetch(member, "overview"))
+            self._relayed = {
+                str(row.get("name")): {key: row.get(key) for key in EXPLANATION_FIELDS}
+                for row in objects_in(overview.get("cluster_incidents"))
+                if row.get("cause")
+            }
+            self._merge()
 
     def _describe_gaps(
         self, view: ClusterView, settings: Settings, own_name: MemberName

@@ -4,6 +4,7 @@ import asyncio
 import time
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
+from math import inf
 from typing import Any, NamedTuple
 
 from regnal.actors.facts import Facts
@@ -18,7 +19,7 @@ from regnal.console.cluster_settings import judged_settings
 from regnal.console.dcs_probe import DCSProbe
 from regnal.console.forecast import forecast_document
 from regnal.console.incidents import MemberIncidents
-from regnal.console.survey import Fetch, Survey, survey_members
+from regnal.console.survey import BackupStatus, Fetch, Survey, survey_members
 from regnal.console.trends import Trends, TrendSample
 from regnal.console.verdict_outputs import verdict_document, verdict_metrics
 from regnal.messages.base import Instant, JsonText, MemberName, Seconds
@@ -45,6 +46,10 @@ MISSED_CYCLES = 3
 
 _MAY_BE_PRIMARY = ("unknown", "primary", "promoting", "checkpointing")
 """The phases that agree with the key of a running primary. An observer's is always `unknown`."""
+
+_NO_SURVEY = Survey(
+    (), {}, BackupStatus(unknown="the leader has not responded yet"), {}
+)
 
 
 class _Membership(NamedTuple):
@@ -90,7 +95,8 @@ class ClusterConsole:
         self._recorded: ClusterView | None = None
         self._was_local_primary = False
         self._survey: _RunningSurvey | None = None
-        self._reported: tuple[Instant, MemberReports] | None = None
+        self._finished: tuple[Instant, Survey] = (-inf, _NO_SURVEY)
+        """The last complete survey, with the time of its start."""
 
     def record(self, *, is_local_primary: bool) -> None:
         facts = self._facts()
@@ -188,10 +194,12 @@ class ClusterConsole:
 
     def _reports(self) -> MemberReports | None:
         """Return the responses to the last survey, or None if there are no recent ones."""
-        if self._reported is None:
-            return None
-        asked_at, reports = self._reported
-        return reports if self._clock() < asked_at + REPORT_LIFETIME else None
+        survey = self._recent_survey()
+        return survey and MemberReports(survey.peers, survey.troubles)
+
+    def _recent_survey(self) -> Survey | None:
+        asked_at, survey = self._finished
+        return survey if self._clock() < asked_at + REPORT_LIFETIME else None
 
     def _writes(self, facts: Facts) -> Writes:
         if facts.cluster and facts.settings and not self._lacks_dcs(facts):
@@ -242,7 +250,10 @@ class ClusterConsole:
                     self.incidents.announce(facts.cluster, facts.member),
                 )
 
-    async def forecast(self) -> dict[str, Any]:
+    async def forecast(self, wait: Seconds | None = None) -> dict[str, Any]:
+        """Return the body of `GET /forecast`. If the members' responses take longer than `wait`,
+        use the previous ones if they are recent.
+        """
         facts, now = self._facts(), self._clock()
         view, settings, survey = facts.cluster, facts.settings, self._survey
         if view is None or settings is None:
@@ -257,8 +268,13 @@ class ClusterConsole:
         ):
             task = asyncio.create_task(self._run_survey(view, now))
             survey = self._survey = _RunningSurvey(_membership(view), now, task)
-        # Other clients wait for the same task, so one that disconnects must not cancel it.
-        responses = await asyncio.shield(survey.result)
+        try:
+            # Other clients wait for the same task, so this one must not cancel it.
+            responses = await asyncio.wait_for(asyncio.shield(survey.result), wait)
+            asked_at = survey.started_at
+        except TimeoutError:
+            recent = self._recent_survey()
+            asked_at, responses = self._finished if recent else (now, _NO_SURVEY)
         verdict = self._judge_snapshot(view, settings)
         document = forecast_document(
             view, judged_settings(view, settings), responses, verdict
@@ -270,7 +286,7 @@ class ClusterConsole:
         elif view.leader is None:
             unknown = "the cluster has no leader"
         return document | {
-            "age": round(self._clock() - survey.started_at, 1),
+            "age": round(self._clock() - asked_at, 1),
             "unknown": unknown,
             "failover": None if unknown else document["failover"],
         }
@@ -295,7 +311,7 @@ class ClusterConsole:
 
     async def _run_survey(self, view: ClusterView, now: Instant) -> Survey:
         survey = await survey_members(view, self._fetch)
-        self._reported = now, MemberReports(survey.peers, survey.troubles)
+        self._finished = now, survey
         for peer in survey.peers:
             if (peer.role, peer.state) == ("primary", "running"):
                 self._trends.confirm(peer.name, now)

@@ -90,7 +90,7 @@ async def survey_members(view: ClusterView, fetch: Fetch) -> Survey:
     streams = {
         names[key]: Stream(peer.name, str(sender.get("sync_state")))
         for peer, document in statuses
-        for sender in _objects(document.get("replication"))
+        for sender in objects_in(document.get("replication"))
         if sender.get("state") in ("streaming", "catchup")
         and (key := sender_key(str(sender.get("application_name")))) in names
     }
@@ -137,5 +137,5 @@ async def _query_backups(leader: MemberView | None, fetch: Fetch) -> BackupStatu
     return BackupStatus(values.get("regnal_last_backup_time") or None, problem)
 
 
-def _objects(value: object) -> list[dict[str, Any]]:
+def objects_in(value: object) -> list[dict[str, Any]]:
     return [x for x in value if isinstance(x, dict)] if isinstance(value, list) else []

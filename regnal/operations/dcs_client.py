@@ -107,6 +107,14 @@ class ClusterDCSClient:
         """Return a snapshot of each Citus group of the scope, ordered by group."""
         return self._call(lambda dcs, deadline: dcs.read_groups(deadline))
 
+    def read_cluster_or_groups(self) -> dict[int | None, ClusterView]:
+        """Return the snapshots by group. A scope without members of its own yields its Citus
+        groups if it has any, unless the client is for one group.
+        """
+        group, view = self.options.group, self.read()
+        groups = self.read_groups() if group is None and not view.members else {}
+        return dict(groups.items()) or {group: view}
+
     def write_config(self, document: JsonText, if_revision: Revision | None) -> bool:
         """Write the `config` key by compare-and-swap. Return False if it was changed
         concurrently.
@@ -178,9 +186,13 @@ class ClusterDCSClient:
 
     def close(self) -> None:
         """Disconnect. A later call connects again."""
-        dcs, self._dcs = self._dcs, None
-        if dcs is not None:
+        if (dcs := self.detach()) is not None:
             dcs.close()
+
+    def detach(self) -> CtlDCS | None:
+        """Give up the connection, if there is one. The caller must close it."""
+        dcs, self._dcs = self._dcs, None
+        return dcs
 
     def _call[T](self, call: Callable[[CtlDCS, Instant], T]) -> T:
         timeout = max(CALL_TIMEOUT, self.retry_timeout)

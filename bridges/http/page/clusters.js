@@ -7,12 +7,18 @@ const state = { listing: null, at: 0 };
 
 async function poll() {
   if (document.hidden) return;
+  // A tab that was hidden must not show its old data as current while it waits.
+  if (Date.now() - state.at > STALE_AFTER) showState();
   try {
     const response = await fetch("/clusters", { cache: "no-store", signal: AbortSignal.timeout(STALE_AFTER) });
     if (response.ok) Object.assign(state, { listing: await response.json(), at: Date.now() });
   } catch (error) {
     // The page shows the age of the data.
   }
+  showState();
+}
+
+function showState() {
   showFreshness(state.at, "Every 2 s");
   if (state.listing) showClusters(state.listing);
 }
@@ -25,7 +31,7 @@ function showClusters({ namespace, error, missing, clusters }) {
   const total = `${clusters.length} ${clusters.length === 1 ? "cluster" : "clusters"}`;
   let title = troubled ? `${troubled} of ${total} ${troubled === 1 ? "needs" : "need"} attention` : `${clusters.length} of ${total} ${clusters.length === 1 ? "is" : "are"} safe`;
   if (!clusters.length) title = error ? "The clusters are unknown" : missing.length ? "No cluster was found" : "The namespace has no clusters";
-  if (isStale) title = "regnalctl does not respond: the state of the clusters is unknown";
+  if (isStale) title = "No recent response from regnalctl: the state of the clusters is unknown";
   const problems = [error, ...missing.map((name) => `The namespace ${namespace} has no cluster named ${name}.`)].filter(Boolean);
   document.title = title;
   document.body.classList.toggle("stale", isStale);

@@ -8,7 +8,6 @@ from regnal.bridges.dcs.interface import DCSDenied
 from regnal.bridges.error_text import without_errno
 from regnal.cli.ctl.session import CtlSession
 from regnal.cli.ctl.verdict_lines import judge
-from regnal.messages.cluster import ClusterView
 from regnal.operations.dcs_client import ClusterDCSClient, is_dcs_outage
 from regnal.operations.errors import CommandError
 from regnal.operations.groups import Groups
@@ -80,11 +79,8 @@ def judge_scopes(
 
 def _judge_scope(scope: str, dcs: ClusterDCSClient) -> list[ClusterVerdict]:
     """Judge the cluster, or each of its Citus groups unless the client is for one."""
-    group, view = dcs.options.group, dcs.read()
-    views: dict[int | None, ClusterView] = {} if is_absent(view) else {group: view}
-    if group is None and not view.members:
-        views = dict(dcs.read_groups().items()) or views
-    if not views:
+    group, views = dcs.options.group, dcs.read_cluster_or_groups()
+    if group in views and is_absent(views[group]):
         return [
             _unknown(scope, group, f"there is no such cluster in {_namespace(dcs)}")
         ]

@@ -15,10 +15,8 @@ from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.ctl.ui.namespace import Namespace
 from regnal.cli.ctl.ui.server import ConsoleApplication
 from regnal.cli.listen_address import parse_listen_address
-from regnal.messages.base import Seconds
 from regnal.operations.rest_client import RestClient
 
-DISCOVERY_INTERVAL: Seconds = 15.0
 USER_NAME = "regnal"
 
 
@@ -68,8 +66,7 @@ def ui_command(
             )
         if namespace.error is not None:
             click.echo(f"Warning: {namespace.error}", err=True)
-        while not stopping.wait(DISCOVERY_INTERVAL):
-            namespace.refresh()
+        stopping.wait()
 
 
 @contextmanager
@@ -97,17 +94,18 @@ def serving_console(
         listen_option="--listen",
     )
     with ExitStack() as stack:
-        stack.callback(namespace.close)
+        stack.callback(namespace.release)
         members = None
         if account is not None:
             members = RestClient(session.client, "regnalctl ui")
             stack.callback(members.close)
-        namespace.refresh()
+        namespace.discover()
         server = HttpServer(ConsoleApplication(namespace, options, members), options)
         stack.callback(server.stop)
         try:
             server.start()
         except UnusableOptions as error:
             raise click.ClickException(str(error)) from error
-        server.submit(namespace.collect_diagnoses())
+        # Learn the members now, so that they can be queried during an outage of the DCS.
+        server.submit(namespace.refresh())
         yield server.port

@@ -15,6 +15,7 @@ from dataclasses import replace
 from typing import Any
 from urllib.parse import unquote
 
+from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.http.auth import AccessControl
 from regnal.bridges.http.bodies import InvalidBody, parse_object
 from regnal.bridges.http.bridge import server_header
@@ -47,6 +48,11 @@ ACTIONS: dict[tuple[str, str], Method] = {
 }
 ACTION_TIMEOUT: Seconds = 120.0
 """Timeout for a member's response, which comes when a switchover has finished."""
+
+LIST_WAIT: Seconds = 2.5
+"""The time after which the list is sent without the members' outstanding responses. A page that
+asks every 2 s marks its data as stale after 5 s.
+"""
 
 READ_ONLY = "this console is read-only (see --allow-actions)"
 
@@ -88,6 +94,7 @@ class ConsoleApplication:
             case ["clusters"] if is_safe:
                 return await self._list_clusters()
             case ["clusters", scope, name]:
+                await self._namespace.refresh(scope)
                 monitor = self._namespace.monitors.get(scope)
                 if monitor is None or monitor.is_missing:
                     return text(404, self._describe_absence(scope))
@@ -104,10 +111,15 @@ class ConsoleApplication:
         return f"This console shows no cluster named {scope}"
 
     async def _list_clusters(self) -> Response:
+        started_at = boottime()
+        await self._namespace.refresh()
+        wait = started_at + LIST_WAIT - boottime()
         monitors = [
             one for one in self._namespace.monitors.values() if not one.is_missing
         ]
-        forecasts = await asyncio.gather(*(one.console.forecast() for one in monitors))
+        forecasts = await asyncio.gather(
+            *(one.console.forecast(wait) for one in monitors)
+        )
         return json_document(
             {
                 "namespace": self._namespace.name,

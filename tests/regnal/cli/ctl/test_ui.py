@@ -1,5 +1,6 @@
 """`regnalctl ui`, with a fake DCS and fake members."""
 
+import asyncio
 import base64
 import contextlib
 import http.client
@@ -14,13 +15,14 @@ from urllib.request import urlopen
 import pytest
 import yaml
 
+from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.dcs.interface import DCSDenied, DCSUnavailable
 from regnal.bridges.http.options import BasicCredentials
 from regnal.bridges.schema.addresses import HostPort
 from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.ctl.session import CtlSession
 from regnal.cli.ctl.ui.command import serving_console, ui_command
-from regnal.cli.ctl.ui.namespace import Namespace
+from regnal.cli.ctl.ui.namespace import MAX_CLUSTERS, MAX_MEMBER_REQUESTS, Namespace
 from tests.bridges.http.api_harness import ApiResponse, read_response
 from tests.bridges.http.console_page import HOSTILE
 from tests.regnal.cli.ctl.runs import CONFIGURATION, dcs_with, member_key
@@ -55,6 +57,10 @@ class Console(NamedTuple):
         return self.request("GET", f"/clusters/{quote(scope)}/overview").document
 
     @property
+    def listing(self) -> Any:
+        return self.request("GET", "/clusters").document
+
+    @property
     def changes(self) -> list[Any]:
         return [one for one in self.members["n1"].requests if one.method != "GET"]
 
@@ -66,7 +72,13 @@ def status(role: str, **xlog: int) -> dict[str, tuple[int, str]]:
 
 @pytest.fixture(autouse=True)
 def frequent_reads(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("regnal.cli.ctl.ui.monitor.READ_INTERVAL", 0.05)
+    monkeypatch.setattr("regnal.cli.ctl.ui.scope.MIN_INTERVAL", 0)
+    monkeypatch.setattr("regnal.cli.ctl.ui.namespace.DISCOVERY_INTERVAL", 0)
+
+
+def is_read(namespace: Namespace) -> bool:
+    monitors = namespace.monitors.values()
+    return bool(monitors) and all(one.facts.cluster for one in monitors)
 
 
 @contextlib.contextmanager
@@ -96,10 +108,7 @@ def running(
         with serving_console(
             session, namespace, HostPort("127.0.0.1", 0), account
         ) as port:
-            monitors = namespace.monitors.values()
-            wait_for(
-                "the first read", lambda: all(one.facts.cluster for one in monitors)
-            )
+            wait_for("the first read", lambda: is_read(namespace))
             yield Console(port, namespace, stores, members)
 
 
@@ -123,13 +132,11 @@ def test_a_removed_cluster_disappears_but_not_because_of_an_error(
     with running(tmp_path) as console:
         lister = console.stores["demo"]
         lister.scopes, lister.broken = {"demo"}, DCSDenied("permission denied")
-        console.namespace.refresh()
-        assert len(console.namespace.monitors) == 2
-        assert (
-            "permission denied" in console.request("GET", "/clusters").document["error"]
-        )
+        wait_for("the error", lambda: console.listing["error"])
+        assert "permission denied" in console.listing["error"]
+        assert len(console.listing["clusters"]) == 2
         lister.broken = None
-        console.namespace.refresh()
+        wait_for("the list", lambda: not console.listing["error"])
         assert list(console.namespace.monitors) == ["demo"]
 
 
@@ -147,7 +154,7 @@ def test_the_leader_is_unknown_while_a_read_is_overdue(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with running(tmp_path) as console, contextlib.ExitStack() as cleanup:
-        monkeypatch.setattr("regnal.console.dcs_probe.PATIENCE", 0.2)
+        monkeypatch.setattr("regnal.cli.ctl.ui.reads.PATIENCE", 0.2)
         monkeypatch.setattr("regnal.operations.dcs_client.CALL_TIMEOUT", FOREVER)
         resumed = threading.Event()
         cleanup.callback(resumed.set)
@@ -169,8 +176,7 @@ def test_cluster_without_members_is_not_called_patronis(
         dcs.put("status", json.dumps({"optime": LSN, **status}))
         dcs.delete("leader")
         dcs.delete("members/")
-        monitor = console.namespace.monitors["demo"]
-        wait_for("the read", lambda: not monitor.facts.cluster.members)
+        wait_for("the read", lambda: not console.overview("demo")["cluster"]["members"])
         found = console.overview("demo")
     assert "Patroni" not in found["incidents_unknown"] + found["software"]
     assert (found["verdict"]["level"], len(found["incidents"])) == ("down", count)
@@ -189,22 +195,27 @@ def test_misspelled_or_removed_cluster_is_missing_and_has_no_verdict(
         assert console.request(*overview).text.endswith("has no cluster named demo")
         console.stores["demo"].broken = DCSUnavailable("timed out")
         monitor = console.namespace.monitors["demo"]
-        wait_for("the failed read", lambda: monitor.facts.store_lost_at)
+        wait_for(
+            "the failed read", lambda: console.listing and monitor.facts.store_lost_at
+        )
         assert console.request("GET", "/clusters").document["clusters"] == []
 
 
-def _report_an_incident(console: Console) -> None:
-    """Make n2 a Regnal member that has diagnosed a failover."""
-    incident = {
-        "name": "reign-7",
-        "what": "reign_ended",
-        "weight": "outage",
-        "open": True,
-        "began": "2027-01-09T03:00:00+00:00",
-        "settled": "2027-01-09T03:00:30+00:00",
-        "cause": "host_lost",
-        "change": "automatic",
-    }
+INCIDENT = {
+    "name": "reign-7",
+    "what": "reign_ended",
+    "weight": "outage",
+    "open": True,
+    "began": "2027-01-09T03:00:00+00:00",
+    "settled": "2027-01-09T03:00:30+00:00",
+    "cause": "host_lost",
+    "change": "automatic",
+}
+
+
+def _report_an_incident(console: Console, **fields: Any) -> None:
+    """Make n2 a Regnal member that knows of a failover."""
+    incident = INCIDENT | fields
     member = console.members["n2"]
     member.responses["GET /incidents"] = (200, json.dumps([incident]))
     key = member_key("n2", api_url=member.url, hlc="1.0")
@@ -213,13 +224,17 @@ def _report_an_incident(console: Console) -> None:
 
 def test_diagnosis_is_kept_although_no_page_was_open(tmp_path: Path) -> None:
     with running(tmp_path) as console:
-        _report_an_incident(console)
-        console.stores["demo"].put("leader", "n2")
-        monitor = console.namespace.monitors["demo"]
-        wait_for("the diagnosis", lambda: monitor.console.incidents.merged)
-        console.stores["demo"].delete("members/n2")
-        wait_for("the read", lambda: monitor.facts.cluster.member("n2") is None)
-        assert console.overview("demo")["cluster_incidents"][0]["cause"] == "host_lost"
+        _report_an_incident(console, cause=None)
+        kept = json.dumps({"cluster_incidents": [INCIDENT]})
+        console.members["n2"].responses["GET /overview"] = (200, kept)
+        stopped = member_key("n1", api_url=f"http://127.0.0.1:{free_port()}", hlc="1.0")
+        console.stores["demo"].put("members/n1", stopped)
+
+        def causes() -> list[str]:
+            rows = console.overview("demo")["cluster_incidents"]
+            return [one.get("cause") for one in rows]
+
+        wait_for("the diagnosis", lambda: causes() == ["host_lost"])
 
 
 def test_signed_in_browser_gets_a_report_with_its_cookie(tmp_path: Path) -> None:
@@ -244,7 +259,11 @@ def test_action_goes_to_a_member_that_responds(tmp_path: Path) -> None:
             url = f"http://127.0.0.1:{free_port()}/patroni"
             console.stores["demo"].put(f"members/{name}", member_key(name, api_url=url))
             wait_for(
-                "the read", lambda: monitor.facts.cluster.member(name).api_url == url
+                "the read",
+                lambda: (
+                    console.overview("demo")
+                    and monitor.facts.cluster.member(name).api_url == url
+                ),
             )
 
         stop("n1")
@@ -326,9 +345,91 @@ def test_each_citus_group_is_a_cluster_of_the_list(tmp_path: Path) -> None:
     session = CtlSession(invocation, lambda one: root.groups.get(one.group, root))
     namespace = Namespace(session, ())
     with serving_console(session, namespace, HostPort("127.0.0.1", 0), None) as port:
+        wait_for("the first read", lambda: is_read(namespace))
         assert list(namespace.monitors) == ["demo/0", "demo/1"]
         root.groups[2] = dcs_with({"n1": None})
-        namespace.refresh()
         url = f"http://127.0.0.1:{port}/clusters/demo%2F2/overview"
+        console = Console(port, namespace, {}, {})
+        wait_for("the group", lambda: len(console.listing["clusters"]) == 3)
         with urlopen(url, timeout=TIMEOUT) as response:
             assert json.load(response)["cluster"]["group"] == 2
+
+
+@contextlib.contextmanager
+def fleet(path: Path, size: int) -> Iterator[Console]:
+    """Serve clusters that share one set of keys."""
+    dcs = dcs_with({"n1": None, "n2": None})
+    dcs.scopes = {f"c{number}" for number in range(size)}
+    (path / "ctl.yml").write_text(yaml.safe_dump(CONFIGURATION))
+    invocation = Invocation(str(path / "ctl.yml"), None, False, None)
+    session = CtlSession(invocation, lambda _: dcs)
+    namespace = Namespace(session, ())
+    with serving_console(session, namespace, HostPort("127.0.0.1", 0), None) as port:
+        wait_for("the first read", lambda: is_read(namespace))
+        yield Console(port, namespace, {"all": dcs}, {})
+
+
+@pytest.fixture
+def member_requests(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Record the requests to members, none of which ever responds."""
+    requests: list[str] = []
+
+    async def fetch(member: Any, path: str) -> None:
+        requests.append(path)
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr("regnal.cli.ctl.ui.namespace.member_fetcher", lambda _: fetch)
+    monkeypatch.setattr("regnal.cli.ctl.ui.server.LIST_WAIT", 0.2, raising=False)
+    return requests
+
+
+def test_console_without_a_page_keeps_no_thread_and_sends_no_request(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, member_requests: list[str]
+) -> None:
+    def readers() -> list[threading.Thread]:
+        return [one for one in threading.enumerate() if "ui-read" in one.name]
+
+    with fleet(tmp_path, 40) as console:
+        dcs = console.stores["all"]
+        assert (dcs.reads, member_requests) == (40, [])
+        monkeypatch.setattr("regnal.cli.ctl.ui.namespace.IDLE_TIME", 0.5)
+        console.overview("c7")
+        wait_for("the end of the threads", lambda: not readers())
+        assert dcs.reads <= 41
+
+
+def test_silent_members_neither_hold_up_the_list_nor_use_up_the_files(
+    tmp_path: Path, member_requests: list[str]
+) -> None:
+    with fleet(tmp_path, MAX_CLUSTERS) as console:
+        clusters = console.listing["clusters"]
+        assert [one["forecast"]["leader"] for one in clusters] == ["n1"] * MAX_CLUSTERS
+        wait_for("the requests", lambda: len(member_requests) >= MAX_MEMBER_REQUESTS)
+        assert len(member_requests) == MAX_MEMBER_REQUESTS
+
+
+@pytest.mark.parametrize("responds", [True, False])
+def test_first_response_after_a_pause_is_current_or_unknown(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, responds: bool
+) -> None:
+    with running(tmp_path) as console, contextlib.ExitStack() as cleanup:
+        dcs, resumed = console.stores["demo"], threading.Event()
+        cleanup.callback(resumed.set)
+        wait_for("the first page", lambda: console.overview("demo")["cluster_is_known"])
+        monkeypatch.setattr("regnal.cli.ctl.ui.reads.BRIEF_WAIT", 0)
+        monkeypatch.setattr(
+            "regnal.cli.ctl.ui.reads.boottime", lambda: boottime() + 3600
+        )
+        monkeypatch.setattr(
+            "regnal.cli.ctl.ui.reads.PATIENCE", TIMEOUT if responds else 0.1
+        )
+        dcs.put("leader", "n2")
+        dcs.meanwhile = None if responds else resumed.wait
+        found = console.overview("demo")
+    leaders = [
+        one["name"] for one in found["cluster"]["members"] if one["role"] == "leader"
+    ]
+    assert (found["cluster_is_known"], leaders) == (
+        responds,
+        ["n2"] if responds else [],
+    )
