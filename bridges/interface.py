@@ -13,7 +13,8 @@ class Emitter(Protocol):
         """Journal the message and deliver it to every actor that subscribes to it.
 
         `cause` is the command that the message responds to, or None for an unsolicited
-        observation. The call never blocks for longer than an append to the journal.
+        observation. The call blocks for an append to the journal. Messages that can arrive in
+        bulk, such as requests and the results of slot commands, also wait for the actors.
         """
         ...
 

@@ -9,12 +9,20 @@ from regnal.bridges.http import (
     http1,
     journal_stream,
     member_client,
+    message_sender,
     pooler_endpoint,
     post_handlers,
     server,
 )
+from regnal.bridges.schema import types
 from regnal.bridges.webhook import dead_letters
-from regnal.configuration import cross_validation, secret_files, yaml_loader
+from regnal.cli.ctl.ui import namespace, reads
+from regnal.configuration import (
+    cross_validation,
+    schema_cluster,
+    secret_files,
+    yaml_loader,
+)
 from regnal.journal import bundle_extract, expansion, segment_input
 from regnal.operations import rest_client
 from regnal.replay.explain import window
@@ -72,7 +80,7 @@ def _api_rows() -> list[Row]:
             "It is closed.",
         ),
         ("Pipelined requests", http1.MAXIMUM_WAITING, "The connection is closed."),
-        ("Requests that wait for the journal", server.MAX_QUEUED_MESSAGES, "503"),
+        ("Waiting requests of one type", message_sender.MAX_QUEUED_MESSAGES, "503"),
         ("Clients of `GET /events`", event_stream.MAXIMUM_READERS, "503"),
         ("Clients of `GET /explain`", explain_endpoint.MAXIMUM_CLIENTS, "503"),
         ("Clients of `GET /journal`", journal_stream.MAXIMUM_READERS, "503"),
@@ -91,15 +99,33 @@ def _api_rows() -> list[Row]:
             _size(rest_client.MAXIMUM_RESPONSE_SIZE),
             "It is not used.",
         ),
+        (
+            "Clusters in `regnalctl ui`",
+            namespace.MAX_CLUSTERS,
+            "The rest is not shown.",
+        ),
+        ("Its parallel reads of the DCS", reads.MAX_PARALLEL_READS, "The others wait."),
+        (
+            "Its parallel requests to members",
+            namespace.MAX_MEMBER_REQUESTS,
+            "The others wait.",
+        ),
     ]
 
 
 def _configuration_rows() -> list[Row]:
     rejected = "It is rejected."
+    invalid = "It is rejected. If it is in the DCS, its last valid value applies."
     return [
         ("A file or the dynamic configuration", _size(yaml_loader.MAX_BYTES), rejected),
         ("Nesting of either", yaml_loader.MAX_DEPTH, rejected),
-        ("Values in a file, with aliases expanded", yaml_loader.MAX_VALUES, rejected),
+        ("Values in either, with aliases expanded", yaml_loader.MAX_VALUES, rejected),
+        (
+            "Entries of a section, such as `postgresql.parameters`",
+            types.MAX_ENTRIES,
+            invalid,
+        ),
+        ("Entries of `slots`", schema_cluster.MAX_SLOTS, invalid),
         ("`tags`, as JSON", _size(cross_validation.MAXIMUM_TAGS_SIZE), rejected),
         ("A file with a secret", _size(secret_files.MAX_BYTES), rejected),
     ]

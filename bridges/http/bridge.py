@@ -16,6 +16,7 @@ from regnal.bridges.http.event_stream import EventEndpoint, EventSource
 from regnal.bridges.http.explain_endpoint import Explain, ExplainEndpoint
 from regnal.bridges.http.journal_stream import JournalReader, JournalSource
 from regnal.bridges.http.member_inquiry import MemberInquiry
+from regnal.bridges.http.message_sender import MessageSender
 from regnal.bridges.http.options import ClientOptions, RestOptions, UnusableOptions
 from regnal.bridges.http.pooler_endpoint import PoolerEndpoint, QueryTransactions, Wait
 from regnal.bridges.http.prober import CheckPostgres, Prober
@@ -26,7 +27,7 @@ from regnal.bridges.http.router import (
     ValidateConfig,
     WriteUntil,
 )
-from regnal.bridges.http.server import HttpServer, MessageSender
+from regnal.bridges.http.server import HttpServer
 from regnal.bridges.http.upgrade_endpoint import UpgradeEndpoint
 from regnal.bridges.interface import Clock, Emitter, HybridClock
 from regnal.bridges.metric import Measurement
@@ -63,7 +64,7 @@ class HttpBridge:
         events: EventSource | None = None,
         check_postgres: CheckPostgres,
         query_transactions: QueryTransactions = lambda: None,
-        validate_config: ValidateConfig = lambda document: None,
+        validate_config: ValidateConfig = lambda current, submitted, is_patch: None,
         config_warnings: ConfigWarnings = lambda current, submitted, is_patch: (),
         write_until: WriteUntil = lambda: math.inf,
         console: ConsoleSource | None = None,

@@ -112,9 +112,9 @@ NOW = "now"
 PRIMARY_CHECKS = ("/", "/primary", "/master", "/read-write")
 _STAMP_KEY = STAMP_HEADER.lower()
 
-ValidateConfig = Callable[[JsonText], str | None]
-"""A function that validates a dynamic configuration or a patch to it. It returns why
-members would ignore part of it, or None if it is acceptable.
+ValidateConfig = Callable[[JsonText | None, JsonText, bool], str | None]
+"""A function that returns why members would ignore part of a change of the dynamic
+configuration, or None if it is acceptable. It has the arguments of `ConfigWarnings`.
 """
 
 ConfigWarnings = Callable[[JsonText | None, JsonText, bool], Sequence[str]]
@@ -170,7 +170,7 @@ class RestRouter:
         more_metrics: MoreMetrics | None = None,
         events: EventEndpoint | None = None,
         poolers: PoolerEndpoint,
-        validate_config: ValidateConfig = lambda document: None,
+        validate_config: ValidateConfig = lambda current, submitted, is_patch: None,
         config_warnings: ConfigWarnings = lambda current, submitted, is_patch: (),
         write_until: WriteUntil = lambda: math.inf,
         console: ConsoleSource | None = None,
@@ -185,6 +185,7 @@ class RestRouter:
         self._write_until = write_until
         self._validate_config = validate_config
         self._config_warnings = config_warnings
+        self._checking_config = asyncio.Lock()
         self._incarnation = incarnation
         self._product = product
         self._clock = clock
@@ -481,14 +482,14 @@ class RestRouter:
         self, request: HttpRequest, route: post_handlers.Route
     ) -> AnyResponse:
         request_id = self._next_request_id()
+        warnings: tuple[tuple[str, str], ...] = ()
         try:
             message = post_handlers.build_message(
                 route, request, request_id, caller_of(request)
             )
             if isinstance(message, ConfigPatchRequested | ConfigReplaceRequested):
-                why = self._validate_config(message.document)
-                if why is not None:
-                    raise post_handlers.InvalidRequest(400, why)
+                async with self._checking_config:
+                    warnings = await asyncio.to_thread(self._check_config, message)
         except post_handlers.InvalidRequest as invalid:
             self._reject(request, invalid.status, invalid.why)
             return text(invalid.status, invalid.why)
@@ -501,19 +502,21 @@ class RestRouter:
                 self._reject(request, 403, UNCONFIRMED_LEADER)
                 return text(403, UNCONFIRMED_LEADER)
             message = message.model_copy(update={"slots": ()})
-        warnings = self._build_warning_headers(message)
         response = await self._emit_and_wait(request_id, message)
         return replace(response, headers=(*response.headers, *warnings))
 
-    def _build_warning_headers(self, message: Message) -> tuple[tuple[str, str], ...]:
-        """Return a header for each likely mistake in a configuration change."""
-        if not isinstance(message, ConfigPatchRequested | ConfigReplaceRequested):
-            return ()
-        warnings = self._config_warnings(
-            self._served.snapshot.config,
-            message.document,
-            isinstance(message, ConfigPatchRequested),
-        )
+    def _check_config(
+        self, message: ConfigPatchRequested | ConfigReplaceRequested
+    ) -> tuple[tuple[str, str], ...]:
+        """Return a header for each likely mistake in a configuration change. Raise
+        InvalidRequest if it is invalid. With a large document, this is too slow for the
+        event loop.
+        """
+        current = self._served.snapshot.config
+        is_patch = isinstance(message, ConfigPatchRequested)
+        if why := self._validate_config(current, message.document, is_patch):
+            raise post_handlers.InvalidRequest(400, why)
+        warnings = self._config_warnings(current, message.document, is_patch)
         return tuple((WARNING_HEADER, one[:MAX_WARNING_LENGTH]) for one in warnings)
 
     async def _handle_drain(self, request: HttpRequest) -> AnyResponse:

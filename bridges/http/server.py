@@ -6,16 +6,14 @@ bare status line, and wakes up ten times per second.
 
 import asyncio
 import logging
-import queue
 import resource
 import socket
 import ssl
-import threading
 from collections.abc import Callable, Coroutine
 from typing import Any
 
 from regnal.bridges.http.http1 import SMALL_REQUEST, Application, HttpConnection, Screen
-from regnal.bridges.http.loops import STOP_TIMEOUT, LoopThread
+from regnal.bridges.http.loops import LoopThread
 from regnal.bridges.http.options import RestOptions, UnusableOptions
 from regnal.bridges.http.sockets import (
     backlog_of,
@@ -24,7 +22,7 @@ from regnal.bridges.http.sockets import (
     listen,
     server_context,
 )
-from regnal.messages.base import Bytes, Message, Seconds
+from regnal.messages.base import Bytes, Seconds
 
 logger = logging.getLogger(__name__)
 
@@ -53,11 +51,6 @@ finish their requests cannot keep others out.
 DESCRIPTOR_DIVISOR = 2
 """Divisor of the file descriptor limit that gives the share available to clients. The
 rest is reserved for PostgreSQL, the DCS and the journal.
-"""
-
-MAX_QUEUED_MESSAGES = 1000
-"""Maximum number of request messages waiting to be journaled. Further requests get
-status 503.
 """
 
 
@@ -244,37 +237,6 @@ class HttpServer:
         )  # lets a connection that was just accepted register itself
         for connection in tuple(self._connections):
             connection.abort()
-
-
-class MessageSender:
-    """Emits messages from a separate thread, because the journal can block and the
-    event loop must not.
-    """
-
-    def __init__(self, emit: Callable[[Message], None]) -> None:
-        self._emit = emit
-        self._messages: queue.Queue[Message | None] = queue.Queue(MAX_QUEUED_MESSAGES)
-        self._thread = threading.Thread(target=self._run, name="http-say", daemon=True)
-
-    def start(self) -> None:
-        self._thread.start()
-
-    def stop(self) -> None:
-        if self._thread.is_alive():
-            self._messages.put(None)
-            self._thread.join(STOP_TIMEOUT)
-
-    def emit(self, message: Message) -> bool:
-        """Queue a message. Return False if the queue is full."""
-        try:
-            self._messages.put_nowait(message)
-        except queue.Full:
-            return False
-        return True
-
-    def _run(self) -> None:
-        while (message := self._messages.get()) is not None:
-            self._emit(message)
 
 
 async def _close(servers: list[asyncio.AbstractServer]) -> None:

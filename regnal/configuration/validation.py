@@ -25,7 +25,7 @@ from regnal.configuration.problems import (
 from regnal.configuration.tree import ConfigurationTree, Document
 
 MAX_PROBLEMS = 100
-"""Maximum number of problems that are reported."""
+"""Maximum number of problems, and of unknown options, that are reported."""
 
 _INVALID = object()
 
@@ -50,6 +50,8 @@ def validate_tree(schema: Section, tree: ConfigurationTree) -> ValidationResult:
     validator = _Validator(tree)
     document = validator.section(schema, tree.data, (), is_critical=False)
     problems = list(validator.invalid.values())[:MAX_PROBLEMS]
+    if (omitted := validator.unknown_options - MAX_PROBLEMS) > 0:
+        validator.warnings.append(f"{omitted} more options are not known")
     return ValidationResult(document, problems, validator.warnings, validator.invalid)
 
 
@@ -58,6 +60,7 @@ class _Validator:
         self._tree = tree
         self.invalid: dict[OptionPath, ConfigurationProblem] = {}
         self.warnings: list[str] = []
+        self.unknown_options = 0
 
     def section(
         self,
@@ -89,19 +92,25 @@ class _Validator:
         """Return the schema node for a key that the section does not list, or None if
         the key is to be ignored.
         """
-        option_path = format_path((*path, name))
         remark = schema.remarks.get(name)
         if remark is not None:
             if value is not None:
                 self.warnings.append(
-                    f"{option_path} {remark}{self._origin_suffix((*path, name))}"
+                    f"{format_path((*path, name))} {remark}{self._origin_suffix((*path, name))}"
                 )
             return None
-        close = difflib.get_close_matches(name, schema.entries, n=1, cutoff=0.75)
-        if schema.others is not None and not _is_likely_mistake(
-            schema, value, bool(close)
-        ):
+        if schema.others is not None and not _is_likely_mistake(schema, name, value):
             return schema.others
+        self.unknown_options += 1
+        if self.unknown_options <= MAX_PROBLEMS:
+            self._warn_of_unknown_option(schema, name, value, path)
+        return None
+
+    def _warn_of_unknown_option(
+        self, schema: Section, name: str, value: Any, path: OptionPath
+    ) -> None:
+        option_path = format_path((*path, name))
+        close = _similar_names(schema, name)
         suggestion = f"; did you mean {close[0]}?" if close else ""
         option, _, joined_value = name.partition(":")
         if joined_value and option in schema.entries:
@@ -115,7 +124,6 @@ class _Validator:
         self.warnings.append(
             f"{option_path} is not a known option{suggestion}{self._origin_suffix((*path, name))}"
         )
-        return None
 
     def _value(
         self, node: Node, value: Any, path: OptionPath, is_critical: bool
@@ -133,6 +141,11 @@ class _Validator:
                     self._add_problem(
                         path, reason, "specify a section", is_critical=is_critical
                     )
+                    return _INVALID
+                if len(value) > node.max_entries:
+                    reason = f"has more than {node.max_entries} entries"
+                    remedy = "remove those that are not needed"
+                    self._add_problem(path, reason, remedy, is_critical=is_critical)
                     return _INVALID
                 return self.section(node, value, path, is_critical)
             case Items():
@@ -205,7 +218,11 @@ class _Validator:
         return f" ({origin})" if origin else ""
 
 
-def _is_likely_mistake(schema: Section, value: Any, is_close: bool) -> bool:
+def _similar_names(schema: Section, name: str) -> list[str]:
+    return difflib.get_close_matches(name, schema.entries, n=1, cutoff=0.75)
+
+
+def _is_likely_mistake(schema: Section, name: str, value: Any) -> bool:
     """Return True if a free-form key is more likely a misspelled option.
 
     This can happen in sections that contain both options and user-named method
@@ -215,7 +232,7 @@ def _is_likely_mistake(schema: Section, value: Any, is_close: bool) -> bool:
         return False
     if not isinstance(value, dict):
         return True
-    return is_close and "command" not in value
+    return "command" not in value and bool(_similar_names(schema, name))
 
 
 def missing_required_options(

@@ -4,13 +4,16 @@ A single lock covers the numbering, recording and delivery of a message. The act
 therefore receive messages in the order of the journal, which makes replay possible.
 Commands are sent to bridges after the lock is released. A command that decides who may
 accept writes is sent only after its step is on disk.
+
+That order rules out a priority for the renewal of the lease. Instead, the sources of
+bulk messages wait before their message is numbered, which keeps the mailbox short.
 """
 
 import contextlib
 import logging
 import threading
 import traceback
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
@@ -22,8 +25,13 @@ from regnal.actors.step import Step
 from regnal.bridges.interface import Bridge
 from regnal.journal.durability import WriteTicket
 from regnal.journal.writer import JournalWriter
-from regnal.messages.base import Instant, Message
-from regnal.messages.cluster import ClusterObserved
+from regnal.messages.base import Instant, Message, Seconds
+from regnal.messages.cluster import (
+    ClusterObserved,
+    KeyRefused,
+    KeyUnconfirmed,
+    KeyWritten,
+)
 from regnal.messages.daemon import (
     SHELL,
     ActorFailed,
@@ -32,7 +40,8 @@ from regnal.messages.daemon import (
 )
 from regnal.messages.envelope import Envelope, MessageId, PartName
 from regnal.messages.host import ClockSkewSeen, MailboxAge
-from regnal.messages.postgres import PostgresObserved
+from regnal.messages.postgres import PostgresObserved, SlotChanged, SlotRefused
+from regnal.messages.settings import ConfigurationApplied, ConfigurationRejected
 from regnal.runtime.clock_skew import RemoteClocks
 
 logger = logging.getLogger(__name__)
@@ -40,6 +49,11 @@ logger = logging.getLogger(__name__)
 SUPERSEDABLE = (PostgresObserved, ClusterObserved)
 """Observations that are complete snapshots. If several of one type are queued, only the
 newest is handled.
+"""
+
+MAX_PACING_WAIT: Seconds = 5.0
+"""Time after which a paced message is queued anyway, so that stuck actors cannot block
+its source forever.
 """
 
 FAILURES_BEFORE_DEMOTION = 5
@@ -51,6 +65,25 @@ Listener = Callable[[PartName, Envelope[Message], Step[object] | None], None]
 """A callback for bridge messages and actor steps, used for logging. It must be fast and
 must never raise.
 """
+
+
+def is_paced(message: Message) -> bool:
+    """Return True if the message can arrive in bulk, and so must wait until the previous
+    one of its type has been handled. No event loop and no thread that renews the lease may
+    emit such a message.
+    """
+    match message:
+        case (
+            SlotChanged()
+            | SlotRefused()
+            | ConfigurationApplied()
+            | ConfigurationRejected()
+        ):
+            return True
+        case KeyWritten() | KeyRefused() | KeyUnconfirmed():
+            return message.request is not None
+        case _:
+            return "caller" in type(message).model_fields  # a request to the REST API
 
 
 class _RecordedStep(NamedTuple):
@@ -78,6 +111,11 @@ class Bus(StepSink):
         self._clocks = clocks
         self._routing_table = routing_table
         self._lock = threading.Lock()
+        self._paced: Counter[type[Message]] = Counter()
+        """Number of paced messages of each type that are queued or being handled."""
+
+        self._paced_handled = threading.Condition(self._lock)
+        self._actors_thread: int | None = None
         self._shell: Any = None
         self._bridges: dict[type[Message], Bridge] = {}
         self._latest: dict[tuple[type[Message], PartName], MessageId] = {}
@@ -125,9 +163,13 @@ class Bus(StepSink):
     def emit(
         self, part: PartName, message: Message, cause: Envelope[Message] | None
     ) -> None:
-        """Record and deliver a message from a bridge."""
+        """Record and deliver a message from a bridge. A paced message waits first."""
         skews: tuple[ClockSkewSeen, ...] = ()
         with self._lock:
+            if is_paced(message) and threading.get_ident() != self._actors_thread:
+                self._paced_handled.wait_for(
+                    lambda: not self._paced[type(message)], MAX_PACING_WAIT
+                )
             if isinstance(message, ClusterObserved):
                 # Advance the hybrid clock first: the other members' writes precede this
                 # observation.
@@ -170,6 +212,7 @@ class Bus(StepSink):
         results: tuple[ActorResult, ...],
     ) -> None:
         self.facts = facts
+        self._actors_thread = threading.get_ident()
         recorded: list[_RecordedStep] = []
         states: dict[PartName, object] = {}
         for result in results:
@@ -186,6 +229,10 @@ class Bus(StepSink):
             with self._catch_actor_failure(one.actor, envelope):
                 self._send(envelope, one)
         self._queued_at.popleft()
+        if is_paced(envelope.message):
+            with self._lock:
+                self._paced[type(envelope.message)] -= 1
+                self._paced_handled.notify_all()
         if self._is_idle:
             self._journal.wake()
         if isinstance(envelope.message, ShutdownCompleted):
@@ -244,6 +291,8 @@ class Bus(StepSink):
             return
         if message_type in SUPERSEDABLE:
             self._latest[message_type, envelope.emitted_by] = envelope.id
+        if is_paced(envelope.message):
+            self._paced[message_type] += 1
         self._queued_at.append(envelope.at)
         self._shell.tell(envelope)
 

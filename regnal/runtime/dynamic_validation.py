@@ -3,13 +3,21 @@ apply are rejected up front.
 """
 
 import json
+from typing import Any
 
+from regnal.actors.rest.config import merge
+from regnal.bridges.dcs.json_values import compact_json, parse_object
 from regnal.configuration.dynamic import (
     check_dynamic,
     mask_problems,
     parameter_problems,
 )
-from regnal.configuration.problems import ConfigurationError, ConfigurationProblem
+from regnal.configuration.problems import (
+    ConfigurationError,
+    ConfigurationProblem,
+    OptionPath,
+)
+from regnal.configuration.validation import MAX_PROBLEMS
 from regnal.messages.base import JsonText
 
 
@@ -23,8 +31,45 @@ def dynamic_configuration_problems(document: JsonText) -> list[ConfigurationProb
     return [*masks, *result.problems, *parameter_problems(result.document).values()]
 
 
-def dynamic_configuration_error(document: JsonText) -> str | None:
-    """Return the error text for an invalid dynamic configuration, or None if it is
-    valid.
+def dynamic_configuration_error(
+    current: JsonText | None, submitted: JsonText, is_patch: bool
+) -> str | None:
+    """Return the error text for an invalid change, or None if it is valid.
+
+    `submitted` is a patch, or else a document that replaces `current`.
     """
-    return "\n".join(map(str, dynamic_configuration_problems(document))) or None
+    if is_patch:
+        problems = _patch_problems(parse_object(current or "{}"), json.loads(submitted))
+    else:
+        problems = dynamic_configuration_problems(submitted)
+    return "\n".join(map(str, problems[:MAX_PROBLEMS])) or None
+
+
+def _patch_problems(
+    current: dict[str, Any], patch: dict[str, Any]
+) -> list[ConfigurationProblem]:
+    """Return the problems of the values that the patch sets, or else those that only the
+    result has, such as its size. A configuration that is too large thus remains repairable.
+    """
+    if problems := dynamic_configuration_problems(json.dumps(_without_removals(patch))):
+        return problems
+    after = _invalid_values(merge(current, patch))
+    before = _invalid_values(current) if after else {}
+    if () in before:  # Its other problems were not examined, and may be old.
+        return []
+    return [problem for path, problem in after.items() if path not in before]
+
+
+def _without_removals(patch: dict[str, Any]) -> dict[str, Any]:
+    return {
+        name: _without_removals(value) if isinstance(value, dict) else value
+        for name, value in patch.items()
+        if value is not None
+    }
+
+
+def _invalid_values(document: dict[str, Any]) -> dict[OptionPath, ConfigurationProblem]:
+    try:
+        return check_dynamic(compact_json(document)).invalid
+    except ConfigurationError as error:
+        return {(): error.problems[0]}

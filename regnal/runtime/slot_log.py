@@ -2,6 +2,8 @@
 changes.
 """
 
+from collections import Counter
+
 from regnal.messages.base import Message
 from regnal.messages.postgres import SlotChanged, SlotRefused
 from regnal.messages.reasons import Reason
@@ -14,6 +16,9 @@ TRANSIENT_REASONS = frozenset(
 not logged.
 """
 
+MAX_SLOTS_PER_ERROR = 20
+"""Number of slots for which the same error is logged, such as that no slot is free."""
+
 
 class SlotLogFilter:
     def __init__(self) -> None:
@@ -21,13 +26,15 @@ class SlotLogFilter:
         self._errors: dict[tuple[str, str], str] = {}
         """The last error for each combination of change and slot."""
 
+        self._slots_with_error: Counter[str] = Counter()
+
     def filter_message(self, message: Message) -> Message | None:
         """Return the part of a slot message that is new, or None for a repeated error.
         Return other messages unchanged.
         """
         match message:
             case SlotChanged(name=name, change=change):
-                self._errors.pop((change, name), None)
+                self._forget_error((change, name))
             case SlotRefused():
                 return message if self._is_new_error(message) else None
             case LogicalSlotsJudged():
@@ -41,8 +48,19 @@ class SlotLogFilter:
         key = (rejection.change, rejection.name)
         # Ignore the trailing PID in the error for an active slot, which can change.
         error = rejection.error.rstrip("0123456789")
-        before, self._errors[key] = self._errors.get(key), error
-        return before != error
+        before = self._forget_error(key)
+        self._errors[key] = error
+        self._slots_with_error[error] += 1
+        return before != error and self._slots_with_error[error] <= MAX_SLOTS_PER_ERROR
+
+    def _forget_error(self, key: tuple[str, str]) -> str | None:
+        """Remove and return the last error for this change and slot."""
+        error = self._errors.pop(key, None)
+        if error is not None:
+            self._slots_with_error[error] -= 1
+            if not self._slots_with_error[error]:
+                del self._slots_with_error[error]
+        return error
 
     def _changed_slots(self, assessment: LogicalSlotsJudged) -> LogicalSlotsJudged:
         before, self._reasons = self._reasons, {}

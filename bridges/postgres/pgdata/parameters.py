@@ -2,9 +2,10 @@
 adding the required ones.
 """
 
+import itertools
 import logging
 import re
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import field, replace
 from typing import TypeAlias
 
@@ -44,6 +45,14 @@ logger = logging.getLogger(__name__)
 NOT_SETTABLE = SET_BY_OPTIONS | {"data_directory", "config_file"}
 """Parameters that users cannot set, because they come from other options or would point
 the server to other files.
+"""
+
+MAX_REPORTED = 100
+"""Maximum number of changed parameters, and of invalid ones, that are logged."""
+
+MAX_SERVER_CHECKS = 100
+"""Maximum number of invalid values that PostgreSQL is asked about. Each check runs a
+program, for which a promotion may have to wait.
 """
 
 _DOTTED_NAME = re.compile(r"[A-Za-z_][\w$]*(\.[A-Za-z_][\w$]*)+")
@@ -89,6 +98,7 @@ def effective_parameters(
     value that `accepts` confirms is kept even if the built-in rules reject it.
     """
     warnings: list[str] = []
+    accepts = accepts and _limited(accepts)
     configured = _normalize_names(options.parameters, warnings)
     required = controlled_values(configured, server_version, warnings)
     required |= _fixed_values(options)
@@ -162,6 +172,7 @@ def with_previous_values(
     Otherwise a typo would reset a setting such as `ssl` or `synchronous_commit` to its
     default.
     """
+    accepts = _limited(accepts)
     present = {name.lower() for name in parameters.values}
     kept = {
         name: previous[name]
@@ -176,6 +187,12 @@ def with_previous_values(
             *(f"parameter {name} keeps its previous value" for name in kept),
         ),
     )
+
+
+def _limited(accepts: ValueValidator) -> ValueValidator:
+    """Return a validator that confirms nothing after `MAX_SERVER_CHECKS` calls."""
+    calls = itertools.count()
+    return lambda name, value: next(calls) < MAX_SERVER_CHECKS and accepts(name, value)
 
 
 def exclude_names(values: Mapping[str, str], names: Container[str]) -> dict[str, str]:
@@ -198,6 +215,7 @@ def validate_recovery_settings(
         return dict(configured), ()
     values: dict[str, str] = {}
     warnings: list[str] = []
+    accepts = accepts and _limited(accepts)
     for name, value in configured.items():
         _add_checked(
             values, name, value, server_version, descriptions, accepts, warnings
@@ -233,18 +251,27 @@ def log_changes(
     """Log the old and new value of each changed parameter (CFG-29)."""
     old = {name.lower(): value for name, value in before.items()}
     new = {name.lower(): value for name, value in after.items()}
-    for name in sorted(old.keys() | new.keys()):
-        if old.get(name) != new.get(name):
-            description = descriptions.get(name)
-            logger.info(
-                "Changed %s from %s to %s%s.",
-                name,
-                _format_value(name, old),
-                _format_value(name, new),
-                " (a restart may be needed)"
-                if description is not None and description.needs_restart
-                else "",
-            )
+    changed = sorted({name for name, _ in old.items() ^ new.items()})
+    for name in changed[:MAX_REPORTED]:
+        description = descriptions.get(name)
+        logger.info(
+            "Changed %s from %s to %s%s.",
+            name,
+            _format_value(name, old),
+            _format_value(name, new),
+            " (a restart may be needed)"
+            if description is not None and description.needs_restart
+            else "",
+        )
+    if len(changed) > MAX_REPORTED:
+        logger.info("Changed %d more parameters.", len(changed) - MAX_REPORTED)
+
+
+def log_warnings(warnings: Sequence[str]) -> None:
+    for warning in warnings[:MAX_REPORTED]:
+        logger.warning("PostgreSQL %s.", warning)
+    if (omitted := len(warnings) - MAX_REPORTED) > 0:
+        logger.warning("Omitted %d more warnings about PostgreSQL parameters.", omitted)
 
 
 def _format_value(name: str, values: Mapping[str, str]) -> str:

@@ -51,6 +51,7 @@ from regnal.bridges.postgres.pgdata.parameters import (
     effective_parameters,
     exclude_names,
     log_changes,
+    log_warnings,
     validate_recovery_settings,
     with_previous_values,
     without_rejected,
@@ -164,8 +165,7 @@ def write_configuration(
     recovery = replace(recovery, settings=settings)
     recovery = with_former_upstream(options, recovery, server_version)
     recovery, limit = with_target_timeline(recovery, target_timeline, server_version)
-    for warning in (*parameters.warnings, *warnings):
-        logger.warning("PostgreSQL %s.", warning)
+    log_warnings((*parameters.warnings, *warnings))
     if upstream is not None:
         write_passfile(options, upstream)
     write_files(

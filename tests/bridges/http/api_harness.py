@@ -259,7 +259,7 @@ def serving(
     more_metrics: MoreMetrics | None = None,
     ask_postgres: CheckPostgres = lambda conn_url, timeout: None,
     query_transactions: QueryTransactions = lambda: None,
-    refuse_config: ValidateConfig = lambda document: None,
+    refuse_config: ValidateConfig = lambda current, submitted, is_patch: None,
     console: ConsoleSource | None = None,
     view: ClusterView | None = None,
 ) -> Iterator[RunningApi]:

@@ -19,8 +19,8 @@ import urllib3
 from regnal.bridges.http import server
 from regnal.bridges.http.explain_endpoint import ExplainResult
 from regnal.bridges.http.http1 import MAXIMUM_WAITING
+from regnal.bridges.http.message_sender import MessageSender
 from regnal.bridges.http.options import BasicCredentials, UnusableOptions
-from regnal.bridges.http.server import MessageSender
 from regnal.bridges.http.sockets import MINIMUM_BACKLOG, listen
 from regnal.bridges.metric import Measurement, Metric, Sample
 from regnal.messages.base import Message
@@ -752,6 +752,21 @@ def test_queue_of_messages_for_the_journal_is_bounded() -> None:
     while sender.emit(message) and accepted < 5000:  # type: ignore[arg-type]
         accepted += 1
     assert accepted == 1000
+
+
+def test_flood_of_one_type_neither_delays_nor_displaces_another() -> None:
+    sent: list[Message] = []
+    sender = MessageSender(sent.append)
+    flood, other = ReloadRequested.model_construct(), RestartRequested.model_construct()
+    while sender.emit(flood):
+        pass
+
+    assert sender.emit(other)
+    sender.start()
+    sender.stop()
+
+    assert sent[1] is other
+    assert len(sent) == 1001
 
 
 def test_contact_of_an_idle_watch_advances_only_dcs_last_seen(api: RunningApi) -> None:

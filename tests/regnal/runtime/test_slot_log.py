@@ -141,3 +141,17 @@ def test_slot_events_are_logged_at_the_right_level(
     (record,) = caplog.records
     assert record.levelno == level
     assert part in record.getMessage()
+
+
+def test_error_that_many_slots_share_is_not_logged_for_each(caplog) -> None:
+    log = make_logger()
+    for _ in range(2):
+        for n in range(500):
+            log(SlotRefused(name=f"s{n}", change="created", error="all are in use"))
+    assert len(caplog.messages) == 20
+
+    for n in range(500):
+        log(SlotChanged(name=f"s{n}", change="created"))
+    caplog.clear()
+    log(SlotRefused(name="s499", change="created", error="all are in use"))
+    assert len(caplog.messages) == 1

@@ -148,7 +148,9 @@ def test_a_mistaken_change_is_reported(tmp_path: Path) -> None:
     ctl = Ctl(tmp_path, dcs_with({"n1": None}))
     done = ctl("edit-config", "--force", "-s", "synchronous_cross_site=remote")
     assert "nothing was changed" in done.output
-    assert dynamic_configuration_error(json.dumps({"synchronous_cross_site": "remote"}))
+    assert dynamic_configuration_error(
+        None, json.dumps({"synchronous_cross_site": "remote"}), True
+    )
     patch = json.dumps({"synchronous_cross_site": "remote_only"})
     assert dynamic_configuration_warnings("{}", patch, True) == [
         "synchronous_cross_site has no effect without synchronous_mode"

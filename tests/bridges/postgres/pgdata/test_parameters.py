@@ -18,6 +18,7 @@ from regnal.bridges.postgres.pgdata.parameters import (
     EffectiveParameters,
     effective_parameters,
     log_changes,
+    log_warnings,
     validate_recovery_settings,
 )
 from tests.bridges.postgres.servers import options_for
@@ -353,3 +354,26 @@ def test_consumers_wait_for_no_standby_after_use_slots_is_turned_off() -> None:
     )
     values = effective_parameters(options, 170000, synchronized_slots=("pg2",)).values
     assert values["synchronized_standby_slots"] == ""
+
+
+def test_many_changes_are_summarized(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO)
+    log_changes({}, {f"a.p{n}": "1" for n in range(2000)}, parse_descriptions(""))
+    assert len(caplog.messages) == 101
+    assert caplog.messages[-1] == "Changed 1900 more parameters."
+
+
+def test_many_invalid_parameters_cost_a_bounded_number_of_checks_and_warnings(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    """Each check runs `postgres`, and a promotion waits for them."""
+    checked = []
+    found = effective_parameters(
+        options_with(parameters={f"p{n}": 1 for n in range(2000)}),
+        150000,
+        accepts=lambda name, value: checked.append(name),
+    )
+    assert len(checked) == 100
+    assert len(found.dropped) == 2000
+    log_warnings(found.warnings)
+    assert len(caplog.messages) == 101
