@@ -12,6 +12,7 @@ from regnal.bridges.http import (
     message_sender,
     pooler_endpoint,
     post_handlers,
+    request_parser,
     server,
 )
 from regnal.bridges.schema import types
@@ -53,8 +54,8 @@ def limit_table() -> str:
 def _api_rows() -> list[Row]:
     small = _size(http1.SMALL_REQUEST)
     return [
-        ("Request line and headers", _size(http1.MAXIMUM_HEAD), "431"),
-        ("Headers of a request", http1.MAXIMUM_HEADERS, "431"),
+        ("Request line and headers", _size(request_parser.MAXIMUM_HEAD), "431"),
+        ("Headers of a request", request_parser.MAXIMUM_HEADERS, "431"),
         ("Request body", _size(bodies.MAXIMUM_BYTES), "413"),
         ("Body that is read before the access checks", small, "The checks come first."),
         (

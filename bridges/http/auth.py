@@ -26,10 +26,10 @@ from regnal.bridges.http.callers import (
     member_hosts,
     parse_network,
 )
-from regnal.bridges.http.http1 import HttpRequest
 from regnal.bridges.http.member_inquiry import MemberInquiry
 from regnal.bridges.http.options import RestOptions
 from regnal.bridges.http.report_passes import ReportPasses
+from regnal.bridges.http.request import HttpRequest
 from regnal.bridges.http.responses import Response, text
 from regnal.bridges.own_addresses import source_addresses
 from regnal.messages.base import MemberName, Seconds

@@ -2,8 +2,8 @@
 
 from urllib.parse import urlsplit
 
-from regnal.bridges.http.http1 import HttpRequest
 from regnal.bridges.http.options import RestOptions
+from regnal.bridges.http.request import HttpRequest
 from regnal.bridges.schema.addresses import parse_ip_address
 
 _CORS = "access-control-allow-origin"

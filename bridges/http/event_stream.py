@@ -8,10 +8,9 @@ from collections.abc import Iterator, Mapping
 from typing import Protocol
 from urllib.parse import parse_qs
 
-from regnal.bridges.http.http1 import StreamedResponse
 from regnal.bridges.http.journal_stream import parse_flag
 from regnal.bridges.http.reader_pool import ReaderPool
-from regnal.bridges.http.responses import Response, text
+from regnal.bridges.http.responses import Response, StreamedResponse, text
 from regnal.messages.frozen import frozen
 
 MAXIMUM_READERS = 8

@@ -6,8 +6,7 @@ clients get none, so health checks have no extra cost. Patroni ignores the heade
 
 from dataclasses import replace
 
-from regnal.bridges.http.http1 import AnyResponse
-from regnal.bridges.http.responses import RenderedResponse, Response
+from regnal.bridges.http.responses import AnyResponse, RenderedResponse, Response
 
 STAMP_HEADER = "Regnal-HLC"
 

@@ -1,37 +1,30 @@
-"""One HTTP/1.x server connection, which parses requests and writes responses.
+"""One HTTP/1.x server connection, which serves its requests in order.
 
-`httptools` does the parsing. This module adds what untrusted clients require: size
-limits, and responses in request order. It knows nothing about endpoints.
+It bounds the memory and time that an untrusted client can hold, and knows nothing about
+endpoints.
 """
 
 import asyncio
 import logging
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Coroutine
+from collections.abc import Callable, Coroutine
 from contextlib import aclosing, suppress
-from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-import httptools
-
-from regnal.bridges.http.bodies import MAXIMUM_BYTES
+from regnal.bridges.http.request import SAFE_METHODS, HttpRequest
+from regnal.bridges.http.request_parser import RequestParser
 from regnal.bridges.http.responses import (
+    AnyResponse,
     RenderedResponse,
     Response,
     ResponseFormat,
+    StreamedResponse,
     text,
 )
 from regnal.bridges.schema.addresses import is_loopback
 from regnal.messages.base import Bytes, Seconds
-from regnal.messages.frozen import frozen
 
 logger = logging.getLogger(__name__)
-
-MAXIMUM_HEAD: Bytes = 32 << 10
-"""Maximum size of the request line and headers."""
-
-MAXIMUM_HEADERS = 100
-"""Maximum number of headers. Each occupies much more memory than its text."""
 
 SMALL_REQUEST: Bytes = 16 << 10
 """Size up to which a request is buffered for any client and under any load, so that
@@ -46,64 +39,7 @@ read the response only after they have sent the whole request.
 MAXIMUM_WAITING = 100
 """Maximum number of pipelined requests waiting on one connection."""
 
-BODY_TOO_LARGE = text(413, f"The body is larger than {MAXIMUM_BYTES} bytes")
-HEAD_TOO_LARGE = text(
-    431,
-    f"The request's headers are larger than {MAXIMUM_HEAD} bytes, "
-    f"or there are more than {MAXIMUM_HEADERS}",
-)
 OVERLOADED = text(503, "Too many large requests are arriving; try again later")
-
-SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
-"""The methods that change nothing. Their bodies are discarded."""
-
-
-@dataclass(slots=True)
-class HttpRequest:
-    """A complete HTTP request."""
-
-    method: str = ""
-    target: str = ""
-    """The path and query, exactly as sent."""
-
-    headers: dict[str, str] = field(default_factory=dict)
-    """Headers by lowercase name. If a name is repeated, the last value wins."""
-
-    body: bytes = b""
-    size: Bytes = 0
-    """The size of the target, the headers and the buffered part of the body."""
-
-    keep_alive: bool = False
-    address: str = ""
-    """The client's IP address."""
-
-    server_address: str = ""
-    """The local IP address at which the request arrived."""
-
-    is_local: bool = False
-    """True if the client is on this host."""
-
-    has_certificate: bool = False
-    """True if the client presented a certificate that was verified."""
-
-    ends_with_client: bool = False
-    """True if the request is canceled when the client closes its half of the
-    connection. This is set for expensive or long-polling requests whose result only the
-    client needs.
-    """
-
-
-@frozen
-class StreamedResponse:
-    """A streamed response whose body is delimited by closing the connection."""
-
-    head: Response
-    chunks: AsyncGenerator[bytes]
-
-
-AnyResponse = bytes | RenderedResponse | Response | StreamedResponse
-"""Any kind of response. Raw bytes are sent verbatim, and the connection is then closed."""
-
 
 Screen = Callable[[HttpRequest], Coroutine[Any, Any, Response | None]]
 """A function that receives a large request without its body. It returns the response
@@ -152,25 +88,12 @@ class HttpConnection(asyncio.Protocol):
         self._application = application
         self._screen = screen
         self._registry = registry
-        self._parser = httptools.HttpRequestParser(self)
+        self._parser = RequestParser(self)
         self._transport: asyncio.Transport | None = None
         self._address = ""
         self._server_address = ""
         self._is_local = False
         self._has_certificate = False
-        self._request = HttpRequest()
-        """The request that is being received."""
-
-        self._unparsed_bytes = 0
-        """Bytes of this request outside its body. The parser buffers an unfinished
-        header, which `HttpRequest.size` does not include yet.
-        """
-
-        self._header_count = 0
-        self._body = bytearray()
-        self._body_bytes = 0
-        """The declared length of the body, or the received part of a chunked one."""
-
         self._screening: asyncio.Task[None] | None = None
         self._is_admitted = False
         self._served_bytes = 0
@@ -211,7 +134,7 @@ class HttpConnection(asyncio.Protocol):
     def buffered_bytes(self) -> Bytes:
         """The size of all requests that have no response yet."""
         waiting = sum(request.size for request in self._waiting)
-        return self._request.size + waiting + self._served_bytes
+        return self._parser.request.size + waiting + self._served_bytes
 
     def abort(self) -> None:
         self._waiting.clear()
@@ -224,7 +147,7 @@ class HttpConnection(asyncio.Protocol):
         if self.is_busy or self._waiting:
             self.abort()
         else:
-            self._reject(OVERLOADED)
+            self.reject(OVERLOADED)
             self._serve_waiting()
 
     # Event loop callbacks.
@@ -249,8 +172,7 @@ class HttpConnection(asyncio.Protocol):
         self._transport = None
         self._waiting.clear()
         self._forget_request()
-        # The parser refers to this object, and the cycle collector seldom runs.
-        del self._parser
+        self._parser.close()
         self._restart_request_timer()
         self._registry.closed(self)
         self.resume_writing()
@@ -265,22 +187,8 @@ class HttpConnection(asyncio.Protocol):
                 self.abort()
         if self._rejection is not None or self._transport is None:
             return
-        self._unparsed_bytes += len(data)
-        try:
-            self._parser.feed_data(data)
-        except httptools.HttpParserUpgrade:
-            # Respond to the request as if it had not asked for an upgrade. Any further
-            # data is not HTTP/1.
+        if not self._parser.feed(data):
             self._pause_reading()
-        except httptools.HttpParserInvalidMethodError:
-            self._reject(text(501, "Unsupported method"))
-        except httptools.HttpParserCallbackError:
-            logger.exception("Could not process a request from %s.", self._address)
-            self._reject(text(500, "Internal error"))
-        except httptools.HttpParserError as error:
-            self._reject(text(400, f"Bad request: {error}"))
-        if self._unparsed_bytes > MAXIMUM_HEAD:
-            self._reject(HEAD_TOO_LARGE)
         if len(self._waiting) > MAXIMUM_WAITING:
             self.abort()
         self._serve_waiting()
@@ -302,84 +210,36 @@ class HttpConnection(asyncio.Protocol):
             drained.set_result(None)
         self._resume_reading()
 
-    # Parser callbacks. After a rejection, the parser still reports the rest of its data.
+    # The implementation of `RequestListener`.
 
-    def on_message_begin(self) -> None:
+    def on_request_begin(self) -> None:
         self.active_at = self._registry.now()
         self._awaits_request = True
 
-    def on_url(self, url: bytes) -> None:
-        if self._fits_in_head(len(url)):
-            self._request.target += url.decode("latin-1")
-
-    def on_header(self, name: bytes, value: bytes) -> None:
-        if self._request.method:
-            return  # A trailer must not replace a header that was screened.
-        self._header_count += 1
-        if self._fits_in_head(len(name) + len(value) + len(b": \r\n")):
-            self._request.headers[name.decode("latin-1").lower()] = value.decode(
-                "latin-1"
-            )
-
-    def on_headers_complete(self) -> None:
-        if self._rejection is not None:
-            return
-        request = self._request
-        request.method = self._parser.get_method().decode("latin-1")
+    def on_head(self, request: HttpRequest, *, awaits_continue: bool) -> None:
         request.address = self._address
         request.server_address = self._server_address
         request.is_local = self._is_local
         request.has_certificate = self._has_certificate
-        # The parser has verified that the length is a number. `int` limits its digits.
-        self._body_bytes = int(float(request.headers.get("content-length", 0)))
-        waits = request.headers.get("expect", "").lower() == "100-continue"
-        if self._body_bytes > MAXIMUM_BYTES:
-            self._reject(BODY_TOO_LARGE)
-        elif waits and self._parser.get_http_version() == "1.1":
+        if awaits_continue:
             self._write(b"HTTP/1.1 100 Continue\r\n\r\n")
 
-    def on_body(self, body: bytes) -> None:
-        self._unparsed_bytes -= len(body)
-        if self._rejection is not None:
-            return
-        if "content-length" not in self._request.headers:
-            self._body_bytes += len(body)
-        if self._body_bytes > MAXIMUM_BYTES:
-            self._reject(BODY_TOO_LARGE)
-        elif self._request.method not in SAFE_METHODS:
-            self._body += body
-            self._request.size += len(body)
-
-    def on_message_complete(self) -> None:
-        self._unparsed_bytes = 0
+    def on_request(self, request: HttpRequest) -> None:
         self._awaits_request = False
-        if self._rejection is not None:
-            return
-        parser, request = self._parser, self._request
-        request.body = bytes(self._body)
-        request.keep_alive = (
-            parser.should_keep_alive()
-            and parser.get_http_version() == "1.1"
-            and not parser.should_upgrade()
-        )
         self._waiting.append(request)
         self._forget_request()
 
+    def reject(self, response: Response) -> None:
+        """Stop reading after invalid input, and queue `response` as the final response."""
+        self._parser.stop()
+        self._forget_request()
+        self._pause_reading()
+        self._rejection = self._rejection or response
+
     # Receiving requests.
 
-    def _fits_in_head(self, size: Bytes) -> bool:
-        """Count a part of the request's head, and return True if it is to be kept."""
-        self._request.size += size
-        if self._request.size > MAXIMUM_HEAD or self._header_count > MAXIMUM_HEADERS:
-            self._reject(HEAD_TOO_LARGE)
-        if self._rejection is not None:
-            self._forget_request()
-        return self._rejection is None
-
     def _forget_request(self) -> None:
-        self._request = HttpRequest()
-        self._body.clear()
-        self._header_count = self._body_bytes = 0
+        self._parser.forget_request()
         self._is_admitted = False
         if self._screening is not None:
             self._screening.cancel()
@@ -388,7 +248,8 @@ class HttpConnection(asyncio.Protocol):
 
     def _screen_large_request(self) -> None:
         """Read no more of a large body until the screen has admitted its request."""
-        if self._body_bytes <= SMALL_REQUEST or self._request.method in SAFE_METHODS:
+        parser = self._parser
+        if parser.body_bytes <= SMALL_REQUEST or parser.request.method in SAFE_METHODS:
             return
         if (
             self._screen is not None
@@ -400,13 +261,13 @@ class HttpConnection(asyncio.Protocol):
             self._screening = loop.create_task(self._await_screen(self._screen))
 
     async def _await_screen(self, screen: Screen) -> None:
-        rejection = await screen(self._request)
+        rejection = await screen(self._parser.request)
         self._screening = None
         if rejection is None:
             self._is_admitted = True
             self._resume_reading()
         else:
-            self._reject(rejection)
+            self.reject(rejection)
         self._serve_waiting()
 
     # Sending responses.
@@ -440,7 +301,7 @@ class HttpConnection(asyncio.Protocol):
         self._discarded_bytes = 0
         self._awaits_request = True
         rendered = self._application.format.render(rejection)
-        with_body = self._parser.get_method() != b"HEAD"
+        with_body = self._parser.method != "HEAD"
         self._write(rendered.to_bytes(keep_alive=False, with_body=with_body))
         if self._is_open and self._transport.can_write_eof():
             with suppress(OSError):  # The client may have reset the connection.
@@ -503,12 +364,6 @@ class HttpConnection(asyncio.Protocol):
             self._write(response)
         if not keep_alive:
             self._close()
-
-    def _reject(self, response: Response) -> None:
-        """Stop reading after invalid input, and queue `response` as the final response."""
-        self._forget_request()
-        self._pause_reading()
-        self._rejection = self._rejection or response
 
     @property
     def _is_open(self) -> bool:

@@ -9,9 +9,8 @@ from collections.abc import Iterator
 from typing import Protocol
 from urllib.parse import parse_qs
 
-from regnal.bridges.http.http1 import StreamedResponse
 from regnal.bridges.http.reader_pool import ChunkTransfer, ReaderPool
-from regnal.bridges.http.responses import Response, text
+from regnal.bridges.http.responses import Response, StreamedResponse, text
 from regnal.messages.booleans import as_boolean
 from regnal.messages.frozen import frozen
 

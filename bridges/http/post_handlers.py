@@ -18,7 +18,7 @@ from regnal.bridges.http.bodies import (
 )
 from regnal.bridges.http.endpoints import CITUS_ENDPOINTS
 from regnal.bridges.http.get_handlers import split_target
-from regnal.bridges.http.http1 import HttpRequest
+from regnal.bridges.http.request import HttpRequest
 from regnal.messages.base import Observation, RequestId
 from regnal.messages.booleans import as_boolean
 from regnal.messages.citus import CitusNotice, CitusNoticePosted, NoticeType

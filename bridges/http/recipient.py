@@ -7,7 +7,7 @@ are percent-encoded. Patroni ignores them.
 
 from urllib.parse import quote, unquote
 
-from regnal.bridges.http.http1 import HttpRequest
+from regnal.bridges.http.request import HttpRequest
 from regnal.bridges.http.responses import Response, text
 from regnal.messages.base import MemberName
 from regnal.messages.identity import cluster_name

@@ -12,8 +12,8 @@ import os
 import time
 from collections.abc import Callable
 
-from regnal.bridges.http.http1 import HttpRequest
 from regnal.bridges.http.options import RestOptions
+from regnal.bridges.http.request import HttpRequest
 
 LIFETIME_SECONDS = 3600
 """Time for which a pass is valid. The console renews its pass while the page is visible."""

@@ -6,7 +6,7 @@ neither guess its type nor run or load anything for it, unless the response has 
 
 import re
 import time
-from collections.abc import Mapping
+from collections.abc import AsyncGenerator, Mapping
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
@@ -115,3 +115,15 @@ def date_header() -> bytes:
 @lru_cache(maxsize=1)
 def _date_header(unix_time: int) -> bytes:
     return f"Date: {formatdate(unix_time, usegmt=True)}\r\n".encode()
+
+
+@frozen
+class StreamedResponse:
+    """A streamed response whose body is delimited by closing the connection."""
+
+    head: Response
+    chunks: AsyncGenerator[bytes]
+
+
+AnyResponse = bytes | RenderedResponse | Response | StreamedResponse
+"""Any kind of response. Raw bytes are sent verbatim, and the connection is then closed."""

@@ -48,12 +48,6 @@ from regnal.bridges.http.get_handlers import (
 )
 from regnal.bridges.http.health import HealthContext, is_alive, is_primary
 from regnal.bridges.http.hlc_header import STAMP_HEADER, with_stamp
-from regnal.bridges.http.http1 import (
-    SAFE_METHODS,
-    AnyResponse,
-    HttpRequest,
-    StreamedResponse,
-)
 from regnal.bridges.http.journal_stream import JournalReader, journal
 from regnal.bridges.http.metrics import incident_metrics, snapshot_metrics
 from regnal.bridges.http.openapi import openapi_response
@@ -62,12 +56,15 @@ from regnal.bridges.http.page import PAGE
 from regnal.bridges.http.pooler_endpoint import PoolerEndpoint
 from regnal.bridges.http.pooler_reports import InvalidPoolerReport
 from regnal.bridges.http.recipient import check_recipient
+from regnal.bridges.http.request import SAFE_METHODS, HttpRequest
 from regnal.bridges.http.responses import (
     JSON,
     WARNING_HEADER,
+    AnyResponse,
     RenderedResponse,
     Response,
     ResponseFormat,
+    StreamedResponse,
     status_line,
     text,
 )

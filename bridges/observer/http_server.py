@@ -16,10 +16,17 @@ from regnal.bridges.http.console_endpoint import (
 )
 from regnal.bridges.http.event_stream import EventEndpoint, EventSource
 from regnal.bridges.http.explain_endpoint import Explain, ExplainEndpoint, explain
-from regnal.bridges.http.http1 import AnyResponse, HttpRequest
 from regnal.bridges.http.options import RestOptions
 from regnal.bridges.http.page import PAGE
-from regnal.bridges.http.responses import JSON, METRICS, Response, ResponseFormat, text
+from regnal.bridges.http.request import HttpRequest
+from regnal.bridges.http.responses import (
+    JSON,
+    METRICS,
+    AnyResponse,
+    Response,
+    ResponseFormat,
+    text,
+)
 from regnal.bridges.http.server import HttpServer
 from regnal.bridges.metric import Measurement, render_prometheus
 from regnal.messages.base import Command, JsonText

@@ -17,7 +17,7 @@ from regnal.bridges.http import explain_endpoint, health, journal_stream, post_h
 from regnal.bridges.http.auth import decode_basic
 from regnal.bridges.http.callers import parse_network
 from regnal.bridges.http.get_handlers import split_target
-from regnal.bridges.http.http1 import HttpRequest
+from regnal.bridges.http.request import HttpRequest
 from regnal.bridges.schema.addresses import parse_ip_address
 from regnal.messages.requests import Caller, RequestAnswered
 from tests.actors.rest.requests import leader, replica

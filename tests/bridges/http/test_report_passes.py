@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from regnal.bridges.http.explain_endpoint import ExplainResult
-from regnal.bridges.http.http1 import HttpRequest
 from regnal.bridges.http.options import BasicCredentials
 from regnal.bridges.http.report_passes import LIFETIME_SECONDS, ReportPasses
+from regnal.bridges.http.request import HttpRequest
 from tests.bridges.http.api_harness import serving
 from tests.bridges.http.test_requests import WITH_PASSWORD, basic
 

@@ -25,10 +25,10 @@ from regnal.bridges.http.console_endpoint import (
     json_document,
     respond_to_console,
 )
-from regnal.bridges.http.http1 import HttpRequest
 from regnal.bridges.http.member_pools import CertificateUnusable
 from regnal.bridges.http.options import RestOptions
 from regnal.bridges.http.page import CLUSTER_LIST_SCRIPTS, PAGE, build_page
+from regnal.bridges.http.request import HttpRequest
 from regnal.bridges.http.responses import Response, ResponseFormat, text
 from regnal.bridges.schema.addresses import is_loopback
 from regnal.cli.ctl.ui.monitor import ClusterMonitor
