@@ -23,6 +23,7 @@ from tests.libraries import minimum_versions
 from tests.servers.scratch import MEMORY, has_room_in_memory
 
 POSTGRES_ROOT = Path(f"{sys.prefix}-postgresql")
+NEWEST_ROOT = Path(f"{sys.prefix}-newest")
 CHECK_SKIPS = "--no-unexpected-skips"
 
 LOST_HOST_ON_ETCD = f"scenarios/test_failover.py::{LOST_HOST}[etcd3]"
@@ -60,6 +61,9 @@ class Part(NamedTuple):
     options: tuple[str, ...] = ()
     versions: str = ""
     """The versions of PostgreSQL to use in turn, instead of the system's."""
+
+    newest: str = ""
+    """The packages to take from Debian's testing suite, instead of the system's."""
 
     def files(self) -> list[str]:
         """Return the paths, relative to the checkout."""
@@ -132,6 +136,20 @@ PARTS = (
         ".",
     ),
     Part(
+        "the newest etcd, ZooKeeper, HAProxy, PgBouncer and pgBackRest",
+        f"{LOST_HOST_ON_ETCD} scenarios/test_failover.py::{LOST_HOST}[etcd] "
+        f"scenarios/test_failover.py::{LOST_HOST}[zookeeper] "
+        "applications/test_recipes.py::test_no_client_hangs_after_a_silent_loss_of_the_leader "
+        "applications/test_recipes.py::test_sessions_survive_a_restart_of_the_leaders_daemon "
+        "scenarios/test_poolers.py::test_all_members_are_restarted_and_no_client_notices "
+        "scenarios/test_restores.py::test_a_dropped_table_is_back_on_all_members[pgbackrest-True] "
+        "scenarios/test_restored_dcs.py bridges/dcs/etcd* bridges/dcs/zookeeper "
+        "bridges/dcs/test_conformance.py bridges/dcs/test_dcs_rollback.py bridges/backups "
+        "bridges/http/test_haproxy.py",
+        repeats="server",
+        newest="etcd-server etcd-client libzookeeper-java haproxy pgbouncer pgbackrest",
+    ),
+    Part(
         "properties with more examples",
         ".",
         repeats="hypothesis and not server",
@@ -182,15 +200,25 @@ def run_on_version(version: str, arguments: Sequence[str]) -> int:
     click.echo(f"\nOn PostgreSQL {version}:")
     status = subprocess.call(["tools/install-postgresql", POSTGRES_ROOT, version])
     programs = POSTGRES_ROOT / version / "bin"
-    # The build of a beta release has only some of the programs.
-    check = [CHECK_SKIPS] if (programs / "pg_rewind").exists() else []
-    return status or run_pytest([*arguments, *check], POSTGRES_BIN_DIR=str(programs))
+    return status or run_pytest(arguments, POSTGRES_BIN_DIR=str(programs))
+
+
+def run_with_newest(packages: str, arguments: Sequence[str]) -> int:
+    """Unpack Debian's newest packages, and run pytest with their programs."""
+    status = subprocess.call(["tools/unpack-newest", NEWEST_ROOT, *packages.split()])
+    return status or run_pytest(
+        arguments,
+        PATH=f"{NEWEST_ROOT}/bin:{os.environ['PATH']}",
+        ZOOKEEPER_LIBRARY_DIR=f"{NEWEST_ROOT}/usr/share/java",
+    )
 
 
 def has_passed(part: Part, arguments: Sequence[str]) -> bool:
-    words = [*selection(part), *arguments, *part.options]
+    words = [*selection(part), *arguments, *part.options, CHECK_SKIPS]
+    if part.newest:
+        return run_with_newest(part.newest, words) == 0
     if not part.versions:
-        return run_pytest([*words, CHECK_SKIPS]) == 0
+        return run_pytest(words) == 0
     versions = (os.environ.get("PG_VERSIONS") or part.versions).split()
     failed = [version for version in versions if run_on_version(version, words)]
     if failed:

@@ -31,7 +31,6 @@ from tests.servers.members import (
     synchronous_standbys,
 )
 from tests.servers.ports import free_port
-from tests.servers.postgres import HAS_EVERY_PROGRAM
 
 pytestmark = [pytest.mark.server, needs_etcd]
 
@@ -217,8 +216,6 @@ def test_a_killed_host_is_replaced_and_rejoins_by_rewind(
     assert cluster.leader() is successor
     for member in cluster.members:
         assert cluster.sql(member, "SELECT count(*) FROM diverged") == [(0,)]
-    if not HAS_EVERY_PROGRAM:
-        return  # the member was cloned again
     assert journal_messages(victim, "postgres_rewound", start_record)
     assert not journal_messages(victim, "postgres_cloned", start_record)
     assert_explained(cluster.members, "host_lost", former=victim, leader=successor)

@@ -37,7 +37,7 @@ from regnal.demo.cluster import (
 from regnal.journal.chain_check import Damage
 from regnal.journal.reader import JournalRecord, follow
 from tests.oracle.real_clusters import WitnessingWriter, check_reports
-from tests.servers.postgres import HAS_EVERY_PROGRAM, postgres_programs
+from tests.servers.postgres import postgres_programs
 from tests.servers.processes import ServerProcess
 from tests.servers.scratch import SCRATCH
 from tests.servers.variations import LAB_ONLY, Variation, in_operation, varied_cluster
@@ -363,8 +363,6 @@ def running_cluster(
     def configure(member: DemoMember, document: Document) -> None:
         dcs.amend(member, document)
         modify(member, document)
-        if not HAS_EVERY_PROGRAM:
-            _reinitialize_instead_of_rewinding(document)
 
     plan = ClusterPlan(
         directory=directory,
@@ -410,12 +408,6 @@ def running_cluster(
             return
         running.keep_files |= bool(findings)
         assert not findings, "\n".join([f"In {directory}:", *findings])
-
-
-def _reinitialize_instead_of_rewinding(document: Document) -> None:
-    settings = document["bootstrap"]["dcs"]["postgresql"]
-    settings["use_pg_rewind"] = False
-    settings["remove_data_directory_on_diverged_timelines"] = True
 
 
 def _remove(running: ScenarioCluster, directory: Path) -> None:

@@ -34,14 +34,6 @@ def postgres_major() -> int:
     return int(re.findall(rb"\d+", result.stdout)[0])
 
 
-HAS_EVERY_PROGRAM = (postgres_programs() / "pg_rewind").exists()
-"""False for a server-only installation, such as 19 in tools/install-postgresql."""
-
-needs_every_program = pytest.mark.skipif(
-    not HAS_EVERY_PROGRAM, reason="pg_rewind, pg_waldump and others are not there"
-)
-
-
 def needs_postgres(since: int, why: str) -> pytest.MarkDecorator:
     """Skip a test on earlier major versions."""
     return pytest.mark.skipif(

@@ -7,6 +7,7 @@ Java is started directly, with a configuration and a directory of its own.  The 
 end with the block; a test may kill, pause and restart them one by one.
 """
 
+import os
 import shutil
 import socket
 import subprocess
@@ -22,8 +23,9 @@ from tests.servers.processes import ServerProcess
 from tests.waiting import TIMEOUT
 
 JAVA = shutil.which("java")
-LIBRARY = Path("/usr/share/java/zookeeper.jar")
-"""The path in Debian's package. Its manifest lists the other libraries."""
+LIBRARY_DIR = Path(os.environ.get("ZOOKEEPER_LIBRARY_DIR", "/usr/share/java"))
+LIBRARY = LIBRARY_DIR / "zookeeper.jar"
+"""Debian's package. Its manifest lists the other libraries by their paths on this host."""
 
 needs_zookeeper = pytest.mark.skipif(
     JAVA is None or not LIBRARY.exists(), reason="no ZooKeeper is installed"
@@ -50,7 +52,8 @@ QUICK_START = (
 def java_command(configuration: Path, *properties: str) -> list[str]:
     server = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
     java = (str(JAVA), *QUICK_START, *properties)
-    return [*java, "-cp", str(LIBRARY), server, str(configuration)]
+    libraries = f"{LIBRARY_DIR}/zookeeper-jute.jar:{LIBRARY}"
+    return [*java, "-cp", libraries, server, str(configuration)]
 
 
 class ZooKeeperServer(ServerProcess):

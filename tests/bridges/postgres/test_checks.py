@@ -15,7 +15,6 @@ from regnal.messages.postgres import PostgresStarted, PostgresStopped
 from regnal.messages.risks import RisksChecked
 from tests.bridges.postgres.recorder import START_PRIMARY, STOP_FAST, MemberHarness
 from tests.bridges.postgres.servers import connect, sql
-from tests.servers.postgres import needs_every_program
 from tests.waiting import wait_for
 
 pytestmark = pytest.mark.server
@@ -127,7 +126,6 @@ def test_files_that_the_next_start_or_an_extension_needs_are_missed(primary, che
     }
 
 
-@needs_every_program
 def test_wraparound_is_announced_and_then_reported_exactly(new_member):
     member = new_member.make()
     member.bridge.reconfigure(member.with_parameters(max_prepared_transactions="1"))
@@ -167,7 +165,6 @@ def test_invalid_database_has_no_age_and_no_collation(primary, checks):
     assert (find_risks(checks), checks.transaction_ids.wraparound) == ({}, None)
 
 
-@needs_every_program
 def test_multixact_exhaustion_is_announced_and_then_reported_exactly(primary, checks):
     primary.bridge.reconfigure(primary.with_parameters(max_prepared_transactions="1"))
     primary.do(STOP_FAST, PostgresStopped)

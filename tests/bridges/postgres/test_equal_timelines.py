@@ -46,7 +46,7 @@ from tests.bridges.postgres.recorder import (
     upstream_of,
 )
 from tests.bridges.postgres.servers import sql
-from tests.servers.postgres import needs_every_program, needs_postgres
+from tests.servers.postgres import needs_postgres
 from tests.waiting import wait_for
 
 pytestmark = pytest.mark.server
@@ -106,7 +106,6 @@ def diverged_pair(
 
 
 @pytest.mark.slow
-@needs_every_program
 def test_independently_promoted_member_has_diverged_even_if_it_is_behind(
     diverged_pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -369,7 +368,6 @@ def test_standby_follows_only_the_primary_that_shares_its_history(
 
 
 @pytest.mark.slow
-@needs_every_program
 def test_no_op_rewind_does_not_clear_the_divergence(
     diverged_pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -385,7 +383,6 @@ def test_no_op_rewind_does_not_clear_the_divergence(
 
 
 @pytest.mark.slow
-@needs_every_program
 def test_snapshot_of_the_primary_has_not_diverged(
     new_member: MemberFactory, sandbox: Path
 ) -> None:

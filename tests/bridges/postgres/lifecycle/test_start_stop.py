@@ -58,7 +58,7 @@ from tests.bridges.postgres.recorder import (
     upstream_of,
 )
 from tests.bridges.postgres.servers import BIN_DIR, SUPERUSER, sql
-from tests.servers.postgres import needs_every_program, postgres_major
+from tests.servers.postgres import postgres_major
 from tests.waiting import FOREVER, TIMEOUT, wait_for
 
 pytestmark = pytest.mark.server
@@ -124,7 +124,6 @@ def test_failed_start_is_reported_immediately(new_member: MemberFactory) -> None
     assert "exited during startup" in str(failed.reason)
 
 
-@needs_every_program
 def test_postmaster_exit_is_reported_automatically(
     primary: MemberHarness,
 ) -> None:

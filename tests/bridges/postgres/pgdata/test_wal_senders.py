@@ -36,7 +36,6 @@ from tests.bridges.postgres.recorder import (
     start_standby,
 )
 from tests.bridges.postgres.servers import BIN_DIR, SUPERUSER, sql, suspended
-from tests.servers.postgres import needs_every_program
 from tests.waiting import assert_not_blocked, wait_for
 
 pytestmark = pytest.mark.server
@@ -100,7 +99,6 @@ def start_with_logical_session(new_member: MemberFactory, **parameters: str):
 
 
 @pytest.mark.slow
-@needs_every_program
 @pytest.mark.parametrize(
     ("reader", "slot"),
     [
@@ -139,7 +137,6 @@ def test_shutdown_waits_only_for_standbys(
 
 
 @pytest.mark.slow
-@needs_every_program
 @pytest.mark.parametrize(
     "has_backlog",
     [True, False],
@@ -225,7 +222,6 @@ def test_logical_consumer_has_no_replay_lsn(new_member: MemberFactory) -> None:
 
 
 @pytest.mark.slow
-@needs_every_program
 def test_other_client_with_the_name_of_a_synchronous_standby_is_disconnected(
     new_member: MemberFactory,
 ) -> None:

@@ -53,7 +53,7 @@ from tests.bridges.postgres.recorder import (
 )
 from tests.bridges.postgres.servers import BIN_DIR, REPLICATION, options_for, sql
 from tests.regnal.cli.scripts.test_wale_restore import backup_list
-from tests.servers.postgres import needs_every_program, postgres_major
+from tests.servers.postgres import postgres_major
 
 pytestmark = pytest.mark.server
 
@@ -133,7 +133,6 @@ def test_a_replica_is_cloned_and_streams(
     assert f"passfile={replica.options.pgpass}" in conf
 
 
-@needs_every_program
 def test_a_clone_has_the_group_access_of_its_source(
     new_member: MemberFactory, new_replica: NewReplica
 ) -> None:
@@ -482,7 +481,6 @@ def test_a_method_makes_the_data_directory_itself(
     assert [line for line in lines if "cannot" not in line] == ["700", "none", "none"]
 
 
-@needs_every_program
 def test_leftovers_of_an_interrupted_clone_do_not_block_the_next(
     primary: MemberHarness, new_replica: NewReplica, sandbox: Path
 ) -> None:
@@ -508,7 +506,6 @@ def test_leftovers_of_an_interrupted_clone_do_not_block_the_next(
     assert not clone_marker_path(replica.options).exists()
 
 
-@needs_every_program
 def test_files_that_existed_before_a_clone_are_not_removed(
     primary: MemberHarness, new_replica: NewReplica, sandbox: Path
 ) -> None:

@@ -47,7 +47,6 @@ from tests.bridges.postgres.recorder import (
     upstream_of,
 )
 from tests.bridges.postgres.servers import sql
-from tests.servers.postgres import needs_every_program
 
 Pair = tuple[MemberHarness, MemberHarness]
 
@@ -91,7 +90,6 @@ def diverged(pair: Pair) -> Divergence:
     return Divergence(member, leader, checked)
 
 
-@needs_every_program
 @pytest.mark.server
 def test_rewind_keeps_the_diverged_wal_and_never_archives_it(
     diverged: Divergence, sandbox: Path
@@ -117,7 +115,6 @@ def test_rewind_keeps_the_diverged_wal_and_never_archives_it(
     assert not list(check_unarchived_wal(options.data_dir))
 
 
-@needs_every_program
 @pytest.mark.server
 @pytest.mark.slow
 @pytest.mark.parametrize("is_inside", [False, True])
@@ -136,7 +133,6 @@ def test_rebuild_keeps_the_diverged_wal(diverged: Divergence, is_inside: bool) -
     assert not list(diverged.kept.glob("*.1")), "an unchanged file was copied again"
 
 
-@needs_every_program
 @pytest.mark.server
 @pytest.mark.slow
 def test_no_automatic_rebuild_with_a_method_that_could_delete_the_copy(
@@ -161,7 +157,6 @@ def test_no_automatic_rebuild_with_a_method_that_could_delete_the_copy(
     member.do(CheckClone(source=clone.source, is_requested=True), CloneChecked)
 
 
-@needs_every_program
 @pytest.mark.server
 @pytest.mark.slow
 def test_member_waits_while_earlier_copies_leave_no_room(diverged: Divergence) -> None:
@@ -183,7 +178,6 @@ def test_member_waits_while_earlier_copies_leave_no_room(diverged: Divergence) -
     assert diverged.count_kept_commits() == diverged.checked.lost_commits
 
 
-@needs_every_program
 @pytest.mark.server
 @pytest.mark.slow
 def test_wal_without_commits_is_not_kept(pair: Pair) -> None:

@@ -70,7 +70,7 @@ from tests.bridges.postgres.servers import (
     options_for,
     sql,
 )
-from tests.servers.postgres import needs_every_program, needs_postgres, postgres_major
+from tests.servers.postgres import needs_postgres, postgres_major
 from tests.waiting import TIMEOUT
 
 figures = logging.getLogger("figures")
@@ -398,7 +398,6 @@ def diverge(primary: MemberHarness, standby: MemberHarness) -> None:
     )
 
 
-@needs_every_program
 @pytest.mark.server
 def test_a_crashed_primary_is_found_diverged_recovered_and_rewound(
     pair: tuple[MemberHarness, MemberHarness],
@@ -425,7 +424,6 @@ def test_a_crashed_primary_is_found_diverged_recovered_and_rewound(
 
 
 @pytest.mark.slow
-@needs_every_program
 @pytest.mark.server
 def test_crashed_primary_without_extra_wal_follows_without_a_rewind(
     pair: tuple[MemberHarness, MemberHarness],
@@ -455,7 +453,6 @@ def test_crashed_primary_without_extra_wal_follows_without_a_rewind(
 
 @pytest.mark.slow
 @pytest.mark.server
-@needs_every_program
 def test_rewind_is_rejected_if_the_source_lacks_the_needed_wal(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -490,7 +487,6 @@ def test_records_are_compared_with_an_upstream_in_recovery(
 
 
 @pytest.mark.slow
-@needs_every_program
 @pytest.mark.server
 @needs_postgres(14, "pg_rewind cannot use a standby as its source")
 def test_cascading_replica_is_rewound_from_a_standby(
@@ -520,7 +516,6 @@ def test_cascading_replica_is_rewound_from_a_standby(
 
 
 @pytest.mark.slow
-@needs_every_program
 @pytest.mark.server
 def test_a_rewind_recovers_a_crashed_server_itself(
     pair: tuple[MemberHarness, MemberHarness],
@@ -556,7 +551,6 @@ def test_a_rewind_recovers_a_crashed_server_itself(
     primary.observe_until(is_streaming, "streamed")
 
 
-@needs_every_program
 @pytest.mark.server
 @pytest.mark.slow
 def test_primary_that_crashed_before_its_first_checkpoint_is_rewound(
@@ -600,7 +594,6 @@ def test_primary_that_crashed_before_its_first_checkpoint_is_rewound(
 
 
 @pytest.mark.slow
-@needs_every_program
 @pytest.mark.server
 def test_rewind_fetches_missing_wal_from_the_archive(
     new_member: MemberFactory, sandbox: Path
@@ -672,7 +665,6 @@ def test_a_server_that_starts_is_compared_by_its_control_file(
 
 
 @pytest.mark.slow
-@needs_every_program
 @pytest.mark.server
 def test_histories_are_compared_with_only_replication_access(
     pair: tuple[MemberHarness, MemberHarness],
@@ -698,7 +690,6 @@ REWIND_FUNCTIONS = "pg_read_binary_file(text), pg_ls_dir(text, boolean, boolean)
 
 
 @pytest.mark.slow
-@needs_every_program
 @pytest.mark.server
 def test_missing_rewind_privileges_are_reported_and_the_superuser_is_used(
     pair: tuple[MemberHarness, MemberHarness],
@@ -725,7 +716,6 @@ def test_missing_rewind_privileges_are_reported_and_the_superuser_is_used(
 
 
 @pytest.mark.slow
-@needs_every_program
 @pytest.mark.server
 def test_rewind_makes_an_idle_source_write_a_record(
     pair: tuple[MemberHarness, MemberHarness],
@@ -763,7 +753,6 @@ def test_running_standby_past_the_fork_point_has_diverged(
 
 
 @pytest.mark.slow
-@needs_every_program
 @pytest.mark.server
 def test_standby_with_an_incomplete_record_past_the_fork_can_follow(
     pair: tuple[MemberHarness, MemberHarness], new_member: MemberFactory
@@ -1018,7 +1007,6 @@ def test_server_is_never_started_after_an_interrupted_rewind(
 
 
 @pytest.mark.slow
-@needs_every_program
 @pytest.mark.server
 def test_rewind_that_could_not_start_leaves_the_data_valid(
     pair: tuple[MemberHarness, MemberHarness],

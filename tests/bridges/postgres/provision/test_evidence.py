@@ -75,7 +75,7 @@ from tests.bridges.postgres.servers import (
     options_for,
     sql,
 )
-from tests.servers.postgres import needs_every_program, postgres_major
+from tests.servers.postgres import postgres_major
 
 
 def rejection_code(member: MemberHarness, command: Command, **changes: Any) -> str:
@@ -103,7 +103,6 @@ def unreadable_file(
     path.unlink()
 
 
-@needs_every_program
 @pytest.mark.server
 def test_rewind_is_impossible_only_on_a_verdict_about_the_data(
     pair: tuple[MemberHarness, MemberHarness], sandbox: Path
@@ -189,7 +188,6 @@ def give_to_root(path: Path) -> None:
 
 
 @pytest.mark.slow
-@needs_every_program
 @pytest.mark.server
 def test_read_only_files_do_not_make_a_rewind_fail_halfway(
     pair: tuple[MemberHarness, MemberHarness],
@@ -253,7 +251,6 @@ def test_interrupted_rewind_is_broken_only_if_files_changed(
 
 
 @pytest.mark.slow
-@needs_every_program
 @pytest.mark.server
 def test_standby_without_full_page_writes_is_no_clone_source(
     pair: tuple[MemberHarness, MemberHarness], new_member: MemberFactory
@@ -276,7 +273,6 @@ def test_standby_without_full_page_writes_is_no_clone_source(
 
 
 @pytest.mark.slow
-@needs_every_program
 @pytest.mark.server
 def test_clone_check_names_each_obstacle(
     new_member: MemberFactory, sandbox: Path
@@ -574,7 +570,6 @@ def test_bootstrap_of_a_killed_daemon_is_not_started(
         assert member.observe().data_directory == expected
 
 
-@needs_every_program
 @pytest.mark.server
 def test_reinit_is_refused_if_data_dir_names_the_parent_of_a_cluster(
     primary: MemberHarness, sandbox: Path
@@ -628,7 +623,6 @@ def test_cluster_moved_into_an_interrupted_clone_is_kept(
 
 
 @pytest.mark.slow
-@needs_every_program
 @pytest.mark.server
 def test_archived_wal_is_found_after_two_promotions_within_one_segment(
     primary: MemberHarness, new_member: MemberFactory, sandbox: Path

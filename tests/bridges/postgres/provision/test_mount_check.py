@@ -21,9 +21,8 @@ from tests.bridges.postgres.pgdata.test_missing_tablespaces import unmount
 from tests.bridges.postgres.provision.test_evidence import rejection_code
 from tests.bridges.postgres.recorder import MemberHarness, upstream_of
 from tests.bridges.postgres.servers import options_for, sql
-from tests.servers.postgres import needs_every_program
 
-pytestmark = [pytest.mark.server, needs_every_program]
+pytestmark = pytest.mark.server
 
 
 @pytest.fixture

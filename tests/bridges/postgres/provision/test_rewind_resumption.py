@@ -30,9 +30,8 @@ from tests.bridges.postgres.recorder import (
     start_standby,
 )
 from tests.bridges.postgres.servers import sql
-from tests.servers.postgres import needs_every_program
 
-pytestmark = [pytest.mark.server, needs_every_program]
+pytestmark = pytest.mark.server
 
 START_DETACHED = StartPostgres(role="standby", upstream=None, timeout=60.0)
 CONTENT = "SELECT count(*), sum(a), (SELECT count(*) FROM later) FROM t"

@@ -32,10 +32,8 @@ from tests.bridges.postgres.recorder import (
     start_standby,
 )
 from tests.bridges.postgres.servers import sql
-from tests.servers.postgres import needs_every_program
 
 
-@needs_every_program
 @pytest.mark.server
 def test_former_primary_rejoins_while_the_archive_is_silent_and_archives_its_wal_later(
     new_member: MemberFactory, sandbox: Path

@@ -48,9 +48,9 @@ from tests.bridges.postgres.recorder import (
     upstream_of,
 )
 from tests.bridges.postgres.servers import options_for
-from tests.servers.postgres import needs_every_program, postgres_major
+from tests.servers.postgres import postgres_major
 
-pytestmark = [pytest.mark.server, needs_every_program]
+pytestmark = pytest.mark.server
 
 OWN = ("server.crt", "server.key", "ssl/ca.pem", "dh.pem", "rest.pem", "ssl/2027.pem")
 ONLY_ON_THE_SOURCE = "ssl/revoked.crl"

@@ -46,9 +46,8 @@ from tests.bridges.postgres.recorder import (
 )
 from tests.bridges.postgres.servers import BIN_DIR, options_for, sql
 from tests.pages import blocks_under
-from tests.servers.postgres import needs_every_program
 
-pytestmark = [pytest.mark.server, needs_every_program]
+pytestmark = pytest.mark.server
 
 
 class Volumes:

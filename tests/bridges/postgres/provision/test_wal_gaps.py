@@ -27,9 +27,8 @@ from tests.bridges.postgres.recorder import (
     start_standby,
 )
 from tests.bridges.postgres.servers import sql
-from tests.servers.postgres import needs_every_program
 
-pytestmark = [pytest.mark.server, needs_every_program]
+pytestmark = pytest.mark.server
 
 
 @pytest.mark.slow

@@ -28,7 +28,6 @@ from tests.bridges.postgres.recorder import (
     upstream_of,
 )
 from tests.bridges.postgres.servers import sql
-from tests.servers.postgres import needs_every_program
 
 pytestmark = pytest.mark.server
 
@@ -110,7 +109,6 @@ def test_crashed_standby_keeps_its_commits_and_is_followed_after_its_promotion(
 
 
 @pytest.mark.slow
-@needs_every_program
 def test_standby_that_is_rewound_from_the_foreign_timeline_stays_off_it(
     primary: MemberHarness, new_member: MemberFactory, archive: Path
 ) -> None:

@@ -44,7 +44,6 @@ from tests.bridges.postgres.recorder import (
     upstream_of,
 )
 from tests.bridges.postgres.servers import options_for, sql
-from tests.servers.postgres import needs_every_program
 
 DATA = Path(__file__).parents[3] / "data" / "postgres"
 
@@ -372,7 +371,6 @@ def test_other_errors_do_not_mean_the_end_of_wal(stderr: str) -> None:
     assert not reports_no_valid_record(stderr)
 
 
-@needs_every_program
 @pytest.mark.server
 @pytest.mark.parametrize(
     ("first_bytes", "offset", "is_known"),
