@@ -144,7 +144,7 @@ deb:  ## build a package of HEAD for Debian and Ubuntu in dist/
 packages:  ## build packages for Debian, Ubuntu and Red Hat, and a single file, in dist/
 	@tools/build-packages dist deb rpm file
 
-bench: servers  ## compare outages and idle cost with the last release and Patroni (about 30 minutes)
+bench: servers  ## compare outages and idle cost with Patroni (about 30 minutes)
 	$(BIN)/python -m benchmarks.compare_patroni --patroni $(VENV)-peer $(ARGS)
 
 # Shorthands for subsets of the suites above, which `make help` omits.

@@ -1,4 +1,4 @@
-"""Compare the checkout with the last release and with Patroni.
+"""Compare the checkout with Patroni.
 
     make bench ARGS=--write
     make bench ARGS="--parts busy --size 10 --products Regnal"
@@ -50,7 +50,6 @@ from regnal.demo.cluster import Amend, DemoMember, Document, leave_unchanged
 from regnal.demo.writer import DemoWriter
 from tests.faults.consul_servers import ConsulOnHosts
 from tests.faults.dcs_servers import EtcdOnHosts
-from tests.released.installation import RELEASE_PROTOCOL, installed_release
 from tests.servers.dcs_backends import DCS_BACKENDS
 from tests.servers.members import DCSControl, EmbeddedRaft, ExternalDCS
 
@@ -79,11 +78,10 @@ class Comparison:
     def run(self, parts: Sequence[str]) -> None:
         if "applications" in parts:
             for product in self.products:
-                if product.name != "Release":  # The recipes belong to this version.
-                    self.attempt(
-                        f"applications, {product.name}",
-                        partial(self.measure_applications, product),
-                    )
+                self.attempt(
+                    f"applications, {product.name}",
+                    partial(self.measure_applications, product),
+                )
         if "sample" in parts:
             self.attempt("sample", self.measure_sample)
         if "asynchronous" in parts:
@@ -193,11 +191,7 @@ class Comparison:
     def measure_dcs(self, name: str, product: Product) -> None:
         setup = f"sample on `{name}`"
         settings = dict(RECOMMENDED_SETTINGS)
-        dcs_type = DCS_TYPES[name]
-        is_too_old = (
-            product.name == "Release" and dcs_type.takeover_protocol > RELEASE_PROTOCOL
-        )
-        if not dcs_type.supports_takeover or is_too_old:
+        if not DCS_TYPES[name].supports_takeover:
             # `is_complete` would wait for it unsuccessfully.
             del settings["takeover_after"]
         with (
@@ -358,16 +352,12 @@ def _time_health_checks(members: BenchmarkCluster) -> float:
     return float(duration[1])
 
 
-@contextlib.contextmanager
-def installed_products(patroni: Path) -> Iterator[tuple[Product, ...]]:
+def installed_products(patroni: Path) -> tuple[Product, ...]:
     own, peer = Path(sys.executable).parent, patroni.absolute() / "bin"
-    programs = (str(own / "regnal"),), (str(own / "regnalctl"),)
-    with installed_release() as release:
-        yield (
-            Product("Regnal", *programs),
-            Product("Release", *programs, {"PYTHONPATH": str(release)}),
-            Product("Patroni", (str(peer / "patroni"),), (str(peer / "patronictl"),)),
-        )
+    return (
+        Product("Regnal", (str(own / "regnal"),), (str(own / "regnalctl"),)),
+        Product("Patroni", (str(peer / "patroni"),), (str(peer / "patronictl"),)),
+    )
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -416,10 +406,10 @@ def main() -> None:
     if args.parts is None:
         file.unlink(missing_ok=True)
     results = SavedResults(file)
-    with installed_products(args.patroni) as products:
-        selected = [one for one in products if one.name in args.products]
-        comparison = Comparison(args, selected, results)
-        comparison.run(PARTS if args.parts is None else args.parts)
+    products = installed_products(args.patroni)
+    selected = [one for one in products if one.name in args.products]
+    comparison = Comparison(args, selected, results)
+    comparison.run(PARTS if args.parts is None else args.parts)
     print(f"\n{format_paths(results.read())}\n\n{format_table(results.read())}")
     if comparison.failures:
         sys.exit(f"Failed: {'; '.join(comparison.failures)}. See {args.directory}.")

@@ -12,7 +12,7 @@ from tests.applications.clients import KINDS
 
 ROOT = Path(__file__).parents[1]
 BEGIN, END = "<!-- begin: make bench -->", "<!-- end: make bench -->"
-PRODUCTS = ("Regnal", "Release", "Patroni")
+PRODUCTS = ("Regnal", "Patroni")
 COLUMNS = (*PRODUCTS, "PostgreSQL alone")
 APPLICATIONS = "applications"
 
@@ -108,12 +108,11 @@ def format_paths(results: Results) -> str:
 
 
 def _format_headlines(results: Results) -> str:
-    products = ("Regnal", "Patroni")
     rows = [
-        [event, *(_format_cell(results, product, *figures) for product in products)]
+        [event, *(_format_cell(results, product, *figures) for product in PRODUCTS)]
         for event, figures in HEADLINES.items()
     ]
-    return _markdown(["Event", *products], rows)
+    return _markdown(["Event", *PRODUCTS], rows)
 
 
 def _format_cell(results: Results, product: str, *figures: Figure) -> str:

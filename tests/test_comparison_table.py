@@ -11,7 +11,7 @@ from benchmarks.comparison_table import (
     write_documents,
 )
 
-VALUES = {"Regnal": [0.4, 0.5, 9.0], "Release": [1.0], "Patroni": [10.0]}
+VALUES = {"Regnal": [0.4, 0.5, 9.0], "Patroni": [10.0]}
 RESULTS = {figure: VALUES for figures in HEADLINES.values() for figure in figures}
 
 
@@ -29,7 +29,7 @@ def test_manual_and_readme_get_the_same_medians(tmp_path):
     write_documents(RESULTS | slow, tmp_path)
 
     manual = (tmp_path / "docs/compare.md").read_text()
-    assert "| sample | switchover | 0.50 s | 1.00 s | 10.0 s |" in manual
+    assert "| sample | switchover | 0.50 s | 10.0 s |" in manual
     assert "| 1,000 health checks |" not in manual
     assert "## Loss of a site" in manual
     readme = (tmp_path / "README.md").read_text()

@@ -16,9 +16,6 @@ ROOT = Path(__file__).parents[2]
 RELEASE = "ecd82c45"
 """The last release."""
 
-RELEASE_PROTOCOL = 6
-"""Its `PROTOCOL`."""
-
 WORKING_TREE = "working-tree"
 """Stands for the next release."""
 
