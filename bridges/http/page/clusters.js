@@ -2,19 +2,23 @@
 
 const MAX_CHIPS = 12;
 const MAX_FINDINGS = 2;
+const LIST_TIMEOUT = 20000; // milliseconds for which the page waits for the list, which a busy host can need
 
-const state = { listing: null, at: 0 };
+const state = { listing: null, at: 0, isWaiting: false };
 
 async function poll() {
   if (document.hidden) return;
   // A tab that was hidden must not show its old data as current while it waits.
   if (Date.now() - state.at > STALE_AFTER) showState();
+  if (state.isWaiting) return;
+  state.isWaiting = true;
   try {
-    const response = await fetch("/clusters", { cache: "no-store", signal: AbortSignal.timeout(STALE_AFTER) });
+    const response = await fetch("/clusters", { cache: "no-store", signal: AbortSignal.timeout(LIST_TIMEOUT) });
     if (response.ok) Object.assign(state, { listing: await response.json(), at: Date.now() });
   } catch (error) {
     // The page shows the age of the data.
   }
+  state.isWaiting = false;
   showState();
 }
 
