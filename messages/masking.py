@@ -59,6 +59,11 @@ CACHED_TEXTS = 256
 LONGEST_CACHED_TEXT = 2048
 """Limits of the cache of masked texts, which therefore holds at most about 1 MB."""
 
+CACHED_LONG_TEXTS = 16
+"""Number of longer texts to cache. A large configuration recurs in several forms, in every
+snapshot of the DCS and in every actor's state.
+"""
+
 Masking = Callable[[str], str]
 """A function that returns the replacement text for a secret."""
 
@@ -172,6 +177,7 @@ class SecretMask:
         self._key = key
         # Most texts recur in every snapshot of the DCS, and masking is slow.
         self._mask_cached = lru_cache(CACHED_TEXTS)(self._mask_uncached)
+        self._mask_long = lru_cache(CACHED_LONG_TEXTS)(self._mask_uncached)
 
     def may_be_needed(self, content: bytes) -> bool:
         """Return False if a quick check proves that `content` contains no secret."""
@@ -196,7 +202,7 @@ class SecretMask:
     def mask_text(self, text: str) -> str:
         """Return the text with its secrets masked. A JSON document remains valid JSON."""
         if len(text) > LONGEST_CACHED_TEXT:
-            return self._mask_uncached(text)
+            return self._mask_long(text)
         return self._mask_cached(text)
 
     def _mask_uncached(self, text: str) -> str:

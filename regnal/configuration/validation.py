@@ -143,9 +143,9 @@ class _Validator:
                     )
                     return _INVALID
                 if len(value) > node.max_entries:
-                    reason = f"has more than {node.max_entries} entries"
-                    remedy = "remove those that are not needed"
-                    self._add_problem(path, reason, remedy, is_critical=is_critical)
+                    self._add_problem(
+                        path, *describe_excess(node), is_critical=is_critical
+                    )
                     return _INVALID
                 return self.section(node, value, path, is_critical)
             case Items():
@@ -216,6 +216,14 @@ class _Validator:
     def _origin_suffix(self, path: OptionPath) -> str:
         origin = self._tree.origin(path)
         return f" ({origin})" if origin else ""
+
+
+def describe_excess(schema: Section) -> tuple[str, str]:
+    """Return the reason and the remedy for a section with too many entries."""
+    return (
+        f"has more than {schema.max_entries} entries",
+        "remove those that are not needed",
+    )
 
 
 def _similar_names(schema: Section, name: str) -> list[str]:

@@ -8,6 +8,7 @@ from typing import Any
 from regnal.actors.rest.config import merge
 from regnal.bridges.dcs.json_values import compact_json, parse_object
 from regnal.configuration.dynamic import (
+    SOURCE,
     check_dynamic,
     mask_problems,
     parameter_problems,
@@ -17,7 +18,8 @@ from regnal.configuration.problems import (
     ConfigurationProblem,
     OptionPath,
 )
-from regnal.configuration.validation import MAX_PROBLEMS
+from regnal.configuration.schema import DYNAMIC_SCHEMA
+from regnal.configuration.validation import MAX_PROBLEMS, describe_excess
 from regnal.messages.base import JsonText
 
 
@@ -27,7 +29,11 @@ def dynamic_configuration_problems(document: JsonText) -> list[ConfigurationProb
         result = check_dynamic(document)
     except ConfigurationError as error:
         return list(error.problems)
-    masks = mask_problems(json.loads(document)).values()
+    values = json.loads(document)
+    if len(values) > DYNAMIC_SCHEMA.max_entries:
+        # Members still apply the known options of such a document.
+        return [ConfigurationProblem(SOURCE, *describe_excess(DYNAMIC_SCHEMA))]
+    masks = mask_problems(values).values()
     return [*masks, *result.problems, *parameter_problems(result.document).values()]
 
 

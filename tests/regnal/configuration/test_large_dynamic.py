@@ -37,6 +37,10 @@ def test_large_real_configuration_is_accepted():
     ("patch", "error"),
     [
         (parameters(2001), "postgresql.parameters: has more than 2000 entries; remove"),
+        (
+            {f"k{n}": 1 for n in range(2001)},
+            "dynamic configuration: has more than 2000",
+        ),
         (slots(5001), "slots: has more than 5000 entries; remove"),
         ({"x": [0] * 100_000}, "dynamic configuration: has more than 100000 values; m"),
     ],
