@@ -81,7 +81,7 @@ def is_paced(message: Message) -> bool:
         ):
             return True
         case KeyWritten() | KeyRefused() | KeyUnconfirmed():
-            return message.request is not None
+            return message.request is not None and message.key != "sync"
         case _:
             return "caller" in type(message).model_fields  # a request to the REST API
 

@@ -90,7 +90,7 @@ def test_messages_ahead_of_a_timer_are_bounded_whatever_floods_in(held):
 
 def test_timers_and_the_daemons_own_writes_never_wait(held):
     held.emit(TIMER, 3)
-    held.emit(KeyRefused(key="sync"), 3)
+    held.emit(KeyRefused(key="sync", request="r"), 3)
 
     assert held.waiting == 6
 
