@@ -6,6 +6,7 @@ member says so, or if it has that member's address as it is written.
 
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import lru_cache
 from urllib.parse import urlsplit
 
 from regnal.actors.shared.stale_status import is_stale
@@ -108,12 +109,17 @@ def _majority(severity: Severity, text: str) -> Finding:
 
 def _hosts_of(member: MemberView) -> set[str]:
     """A loopback address beside another one does not show where the member is."""
-    hosts = set()
-    for url in (member.api_url, member.conn_url):
-        with suppress(ValueError):
-            if host := urlsplit(url or "").hostname:
-                hosts.add(_normalize(host))
+    hosts = set(filter(None, map(_host_in, (member.api_url, member.conn_url))))
     return hosts - {LOCALHOST} or hosts
+
+
+@lru_cache(maxsize=4096)
+def _host_in(url: str | None) -> str | None:
+    """This is cached, because a verdict needs each member's host for each DCS server."""
+    with suppress(ValueError):
+        if host := urlsplit(url or "").hostname:
+            return _normalize(host)
+    return None
 
 
 def _normalize(host: str) -> str:
