@@ -112,11 +112,11 @@ class Namespace:
     def _update_readers(self) -> set[ScopeReader]:
         before = self._readers
         self._readers = {
-            scope: before.pop(scope, None) or self._new_reader(scope)
+            scope: before.get(scope) or self._new_reader(scope)
             for scope in self._scopes[:MAX_CLUSTERS]
         }
-        if before:
-            _disconnect([removed.dcs for removed in before.values()])
+        if removed := before.keys() - self._readers.keys():
+            _disconnect([before[scope].dcs for scope in removed])
         return set(self._readers.values())
 
     def _new_reader(self, scope: str) -> ScopeReader:

@@ -34,7 +34,7 @@ class ReadPool:
 
 
 class SharedRead:
-    """A read that all requests share for `interval`. Only the event loop may use it."""
+    """A read that all requests share for `interval`. Only the event loop may refresh it."""
 
     def __init__(
         self, pool: ReadPool, read: Callable[[], bool], interval: Seconds
