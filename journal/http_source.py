@@ -8,6 +8,7 @@ from regnal.isolated_imports import import_on_demand
 from regnal.journal.chain_check import Damage
 from regnal.journal.encoding import json_bytes, masked_line
 from regnal.journal.hlc import Microseconds, format_wall_time
+from regnal.journal.pacing import paced
 from regnal.journal.paths import RecordNumber
 from regnal.journal.reader import JournalRecord, JournalWindow, follow, scan
 from regnal.journal.time_args import parse_time_argument
@@ -46,7 +47,7 @@ class ServedJournal:
         Raises ValueError immediately if `since` or `until` is invalid.
         """
         window = self._window(since, until)
-        return self._follow(window) if follow else self._read(window)
+        return paced(self._follow(window) if follow else self._read(window))
 
     def archive(self, since: str | None, until: str | None) -> Iterator[bytes]:
         """Return a bundle of the unmodified segments that overlap the time range.

@@ -11,6 +11,7 @@ from urllib.parse import parse_qs
 
 from regnal.bridges.http.reader_pool import ChunkTransfer, ReaderPool
 from regnal.bridges.http.responses import Response, StreamedResponse, text
+from regnal.messages.base import Bytes
 from regnal.messages.booleans import as_boolean
 from regnal.messages.frozen import frozen
 
@@ -39,8 +40,8 @@ class JournalSource(Protocol):
 MAXIMUM_READERS = 4
 """Maximum number of concurrent clients. Each occupies a thread."""
 
-LINES_PER_CHUNK = 500
-"""Maximum number of lines in one chunk."""
+CHUNK_SIZE: Bytes = 64 * 1024
+"""Size from which the collected lines are sent."""
 
 
 class JournalReader:
@@ -75,20 +76,19 @@ def _join_lines(lines: Iterator[bytes], limit: int | None) -> Iterator[bytes]:
     """Join up to `limit` lines into chunks. An empty input line flushes the current
     chunk, which may be empty.
     """
-    waiting: list[bytes] = []
+    waiting = bytearray()
     remaining = sys.maxsize if limit is None else limit
     if not remaining:
         return
     for line in lines:
         if line:
-            waiting.append(line)
+            waiting += line + b"\n"
             remaining -= 1
-        if not line or not remaining or len(waiting) >= LINES_PER_CHUNK:
-            yield b"".join(b"%b\n" % each for each in waiting)
-            waiting = []
+        if not line or not remaining or len(waiting) >= CHUNK_SIZE:
+            yield waiting.take_bytes()
         if not remaining:
             return
-    yield b"".join(b"%b\n" % each for each in waiting)
+    yield waiting.take_bytes()
 
 
 @frozen

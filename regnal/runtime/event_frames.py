@@ -11,6 +11,7 @@ from regnal.events.cloudevents import CloudEvent
 from regnal.events.patterns import describe_unknown_patterns
 from regnal.journal.hlc import wall_clock
 from regnal.journal.http_source import HEARTBEAT
+from regnal.journal.pacing import paced
 from regnal.journal.paths import RecordNumber
 from regnal.journal.public_events import EventReader
 from regnal.journal.reader import (
@@ -23,7 +24,6 @@ from regnal.journal.time_args import parse_time_argument
 from regnal.messages.base import Seconds
 from regnal.messages.identity import IdentityTuple, MemberIdentity
 from regnal.runtime.consumers import matches_patterns
-from regnal.runtime.pacing import Pace
 
 logger = logging.getLogger(__name__)
 
@@ -91,11 +91,10 @@ class ServedEvents:
         the client from timing out, and ends the read if the client has left.
         """
         previous: RecordNumber = 0
-        pace, heartbeat_at = Pace(), time.monotonic() + HEARTBEAT
-        for item in follow(self._directory, JournalWindow(after=start)):
+        heartbeat_at = time.monotonic() + HEARTBEAT
+        for item in paced(follow(self._directory, JournalWindow(after=start))):
             if isinstance(item, JournalRecord):
                 yield item
-                pace.pause_if_due()
                 if time.monotonic() >= heartbeat_at:
                     yield None
                     heartbeat_at = time.monotonic() + HEARTBEAT

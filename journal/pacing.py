@@ -8,7 +8,7 @@ number.
 
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 
 from regnal.messages.base import Seconds
 
@@ -26,22 +26,17 @@ MAXIMUM_PAUSE: Seconds = 0.1
 _PAUSING = threading.Lock()
 
 
-class Pace:
-    """The pace of the thread that creates it."""
-
-    def __init__(
-        self,
-        cpu_time: Callable[[], Seconds] = time.thread_time,
-        sleep: Callable[[Seconds], None] = time.sleep,
-    ) -> None:
-        self._cpu_time = cpu_time
-        self._sleep = sleep
-        self._paused_at = cpu_time()
-
-    def pause_if_due(self) -> None:
-        """Call this after each small step of the work."""
-        worked = self._cpu_time() - self._paused_at
+def paced[T](
+    items: Iterable[T],
+    cpu_time: Callable[[], Seconds] = time.thread_time,
+    sleep: Callable[[Seconds], None] = time.sleep,
+) -> Iterator[T]:
+    """Yield the items, with pauses for the time that it takes to produce and to consume them."""
+    paused_at = cpu_time()
+    for item in items:
+        yield item
+        worked = cpu_time() - paused_at
         if worked >= SLICE:
             with _PAUSING:
-                self._sleep(min(PAUSE_FACTOR * worked, MAXIMUM_PAUSE))
-            self._paused_at = self._cpu_time()
+                sleep(min(PAUSE_FACTOR * worked, MAXIMUM_PAUSE))
+            paused_at = cpu_time()
