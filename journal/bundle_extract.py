@@ -143,14 +143,15 @@ def unpack_stream(
     `on_progress` is called with the number of bytes received so far. An OSError from
     the source is treated as the end of the stream.
     """
-    extraction = _Extraction(name, target)
-    raw = _CountingReader(source, on_progress)
-    buffered = io.BufferedReader(raw, CHUNK_SIZE)
-    stream: Readable = buffered
+    buffered = io.BufferedReader(_CountingReader(source, on_progress), CHUNK_SIZE)
+    limit = ExpansionLimit(buffered, MAXIMUM_JOURNAL_RATIO)
+    extraction = _Extraction(name, target, limit)
     try:
+        stream: Readable
         if buffered.peek(2)[:2] == _GZIP_MAGIC:
-            limit = ExpansionLimit(buffered, MAXIMUM_JOURNAL_RATIO)
             stream = LimitedOutput(gzip.GzipFile(fileobj=limit, mode="rb"), limit)
+        else:
+            stream = io.BufferedReader(limit)
         for entry in read_entries(_LimitedReader(name, stream)):
             extraction.extract(entry)
     except ImplausibleExpansion as error:
@@ -162,16 +163,17 @@ def unpack_stream(
     return extraction.finish()
 
 
-def _check_expansion(path: Path) -> None:
+def _check_expansion(path: Path, limit: ExpansionLimit) -> None:
     """Raise ImplausibleExpansion if the file is a compressed segment that begins like a
-    decompression bomb. Its readers check the rest, and report any other damage.
+    decompression bomb, alone or together with what the bundle's `limit` has counted. Its readers
+    check the rest, and report any other damage.
     """
     segment = parse_segment_path(path)
     if segment is None or not segment.is_compressed:
         return
     try:
         with open_segment(segment) as file:
-            file.read(_CHECKED_HEAD)
+            limit.check(file.read(_CHECKED_HEAD))
     except ImplausibleExpansion:
         raise
     except READ_ERRORS:
@@ -225,8 +227,9 @@ class _LimitedReader:
 class _Extraction:
     """The state of one extraction."""
 
-    def __init__(self, name: str, target: Path) -> None:
+    def __init__(self, name: str, target: Path, limit: ExpansionLimit) -> None:
         self._name = name
+        self._limit = limit
         self._target = target
         self._result = ExtractedBundle(target)
         self._digests: dict[str, str] = {}
@@ -310,7 +313,7 @@ class _Extraction:
                     file.write(chunk)
         finally:
             self._digests[name] = digest.hexdigest()
-        _check_expansion(self._target / name)
+        _check_expansion(self._target / name, self._limit)
 
     def _write_restore_steps(self, manifest: Manifest) -> None:
         for journal in manifest.journals:

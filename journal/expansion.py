@@ -1,7 +1,7 @@
 """Detect a decompression bomb: a small compressed file that would take very long to read."""
 
 import io
-from typing import Any, BinaryIO, Protocol
+from typing import Any, Protocol
 
 from regnal.messages.base import Bytes
 
@@ -53,7 +53,7 @@ class LimitedOutput:
 class ExpansionLimit(io.RawIOBase):
     """The input of a decompressor. Pass all of the decompressor's output to `check`."""
 
-    def __init__(self, source: BinaryIO, maximum_ratio: int) -> None:
+    def __init__(self, source: io.BufferedReader[Any], maximum_ratio: int) -> None:
         self._source = source
         self._maximum_ratio = maximum_ratio
         self._input_bytes: Bytes = 0
@@ -79,7 +79,7 @@ class ExpansionLimit(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
-        chunk = self._source.read(min(len(buffer), _READ_AHEAD))
+        chunk = self._source.read1(min(len(buffer), _READ_AHEAD))
         buffer[: len(chunk)] = chunk
         self._input_bytes += len(chunk)
         return len(chunk)

@@ -33,25 +33,31 @@ READ_ERRORS = (EOFError, zlib.error, OSError)
 
 _BUFFER: Bytes = 256 * 1024
 
+_START_BUFFER: Bytes = 1024
+
 _MAXIMUM_START_LINE: Bytes = 64 * 1024
 """Maximum length of a segment's first record, which holds only names and versions."""
 
 
-def open_segment(segment: Segment) -> BinaryIO:
-    """Open the segment for reading, decompressing it if necessary. Raises OSError."""
+def open_segment(segment: Segment, buffer: Bytes = _BUFFER) -> BinaryIO:
+    """Open the segment for reading, decompressing it if necessary, in steps of `buffer`.
+    Raises OSError.
+    """
     if segment.is_compressed:
-        return _open_compressed(segment.path)
+        return _open_compressed(segment.path, buffer)
     try:
         return open_regular_file(segment.path)
     except FileNotFoundError:  # It has just been compressed.
-        return _open_compressed(segment.path.with_name(f"{segment.path.name}.gz"))
+        return _open_compressed(
+            segment.path.with_name(f"{segment.path.name}.gz"), buffer
+        )
 
 
-def open_regular_file(path: Path) -> BinaryIO:
+def open_regular_file(path: Path) -> io.BufferedReader[Any]:
     """Open a regular file. Raises OSError for any other type, since a pipe would block."""
     if not stat.S_ISREG(path.stat().st_mode):
         raise OSError(errno.EINVAL, "is not a regular file", str(path))
-    return path.open("rb", buffering=_BUFFER)
+    return io.BufferedReader(path.open("rb", buffering=0), _BUFFER)
 
 
 def describe_read_error(error: BaseException) -> str:
@@ -98,16 +104,16 @@ def first_record(segment: Segment) -> dict[str, Any]:
     unreadable.
     """
     try:
-        with open_segment(segment) as file:
+        with open_segment(segment, _START_BUFFER) as file:
             record = from_json(file.readline(_MAXIMUM_START_LINE))
     except (ValueError, *READ_ERRORS):
         return {}
     return record if isinstance(record, dict) else {}
 
 
-def _open_compressed(path: Path) -> BinaryIO:
+def _open_compressed(path: Path, buffer: Bytes) -> BinaryIO:
     reader = _TolerantGzipReader(open_regular_file(path))
-    return cast(BinaryIO, io.BufferedReader(reader, _BUFFER))
+    return cast(BinaryIO, io.BufferedReader(reader, buffer))
 
 
 class _TolerantGzipReader(io.RawIOBase):
@@ -117,7 +123,7 @@ class _TolerantGzipReader(io.RawIOBase):
     slower at reading lines.
     """
 
-    def __init__(self, compressed: BinaryIO) -> None:
+    def __init__(self, compressed: io.BufferedReader[Any]) -> None:
         self._compressed = compressed
         self._limit = ExpansionLimit(compressed, MAXIMUM_JOURNAL_RATIO)
         self._file = gzip.GzipFile(fileobj=self._limit, mode="rb")

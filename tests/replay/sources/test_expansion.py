@@ -12,6 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from regnal.cli.analysis.explain import explain_command
+from regnal.journal.bundle_extract import BundleRejected, unpack_bundle
 from regnal.journal.expansion import UNCHECKED_LINES
 from regnal.journal.paths import parse_segment_path
 from regnal.journal.segment_input import open_segment
@@ -66,3 +67,15 @@ def test_large_segment_is_read_to_its_end(
     assert segment is not None
     with open_segment(segment) as file:
         assert file.read() == content
+
+
+@pytest.mark.parametrize("mode", ["w", "w:gz"])
+def test_bundle_of_many_small_segments_is_rejected(mode, tmp_path: Path) -> None:
+    content = gzip.compress(b"\n" * (UNCHECKED_LINES // 2))
+    with tarfile.open(tmp_path / "bundle.tar.gz", mode) as bundle:
+        for number in range(1, 30):
+            entry = tarfile.TarInfo(f"0001/journal-{number:012}.jsonl.gz")
+            entry.size = len(content)
+            bundle.addfile(entry, io.BytesIO(content))
+    with pytest.raises(BundleRejected, match=REFUSAL):
+        unpack_bundle(tmp_path / "bundle.tar.gz", tmp_path / "unpacked")
