@@ -26,6 +26,7 @@ parsed.
 """
 
 _TYPE = re.compile(rb'"from":"\w+","type":"(\w+)"')
+_AT = re.compile(rb'"at":(\d+\.\d+),"kind":"(?:message|step)"')
 _SNAPSHOT = re.compile(rb'"kind":"snapshot","actor":"(\w+)"')
 _ACTOR = re.compile(rb'"actor":"(\w+)","heard":"[^"]*"(?:,"rule":"(\w*))?')
 
@@ -97,10 +98,11 @@ def scan_records(
     window: JournalWindow = ALL_RECORDS,
     *,
     record_filter: RecordFilter | None = None,
+    time_filter: Callable[[Instant], bool] | None = None,
     on_damage: Callable[[Damage], None] = lambda damage: None,
 ) -> Iterator[ScannedRecord]:
-    """Yield the usable records in order. If `record_filter` is None, no record is filtered
-    out.
+    """Yield the usable records in order. A filter spares the parsing of the records for which
+    it returns False. `time_filter` is called with the time of a message or step.
 
     The journal's own records (start, seal, gap and so on) always pass the filter. Raise
     OSError if the journal cannot be read.
@@ -112,6 +114,10 @@ def scan_records(
             continue
         if record_filter is not None and not _passes_filter(item, record_filter):
             continue
+        if time_filter is not None:
+            found = _AT.search(item.line, 0, _HEAD_BYTES)
+            if found is not None and not time_filter(float(found[1])):
+                continue
         fields = item.fields
         at = fields["at"]
         if not 0 <= at < MAX_BOOT_CLOCK:

@@ -6,6 +6,7 @@ code does not have to distrust every field.
 """
 
 import math
+import re
 from collections.abc import Sequence
 from copy import deepcopy
 from typing import Any, NamedTuple
@@ -98,12 +99,20 @@ def _remove_paths(data: dict[str, Any], paths: Paths) -> int:
 
 _DIGITS_TO_ZERO = bytes.maketrans(b"123456789E", b"000000000e")
 
-_SUSPICIOUS_NUMBERS = (b"0" * 20, b"NaN", b"Infinity", b"e000", b"e+000")
-"""Signs of a huge or non-finite number in a line translated with `_DIGITS_TO_ZERO`. Searching
-for them is ten times as fast as a regular expression.
+_SUSPICIOUS_NUMBERS = tuple(
+    re.compile(pattern)
+    for pattern in (
+        b"0" * 20 + rb"[.e,\]}\s]",
+        rb"e0000*+[,\]}\s]",
+        rb"e\+000",
+        b"NaN",
+        b"Infinity",
+    )
+)
+"""Signs of a huge or non-finite number in a line translated with `_DIGITS_TO_ZERO`. The character
+after the digits excludes most hashes and identifiers. Patterns with a literal start are ten times
+as fast as one alternation.
 """
-
-_HASH = b',"hash"'
 
 MAX_NUMBER = 2**64
 
@@ -113,10 +122,8 @@ def sanitize_numbers(line: bytes, value: Any) -> Any:
 
     A number is unusable if it is not finite, or larger than any counter or LSN can be.
     """
-    # Exclude the trailing hash, which often looks like such a number.
-    end = line.rfind(_HASH)
-    body = (line[:end] if end >= 0 else line).translate(_DIGITS_TO_ZERO)
-    if any(sign in body for sign in _SUSPICIOUS_NUMBERS):
+    translated = line.translate(_DIGITS_TO_ZERO)
+    if any(sign.search(translated) for sign in _SUSPICIOUS_NUMBERS):
         return _replace_unusable_numbers(value)
     return value
 

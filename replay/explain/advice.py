@@ -12,8 +12,6 @@ from typing import Any
 
 from regnal.actors.shared.cross_site import REMOTE_MODES
 from regnal.actors.shared.failover_forecast import UNCONFIRMED_COMMIT_LEVELS
-from regnal.configuration.schema_cluster import MIN_TTL
-from regnal.configuration.timers import shortest_lease
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.postgres import PostgresCloned
 from regnal.replay.evidence.decoding import (
@@ -27,6 +25,8 @@ from regnal.replay.evidence.polled_roles import find_absent_members
 from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.report import Advice, Loss
+lazy from regnal.configuration.schema_cluster import MIN_TTL
+lazy from regnal.configuration.timers import shortest_lease
 
 MIN_GAIN: Seconds = 2.0
 

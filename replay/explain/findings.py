@@ -6,9 +6,9 @@ from typing import Any, Literal
 from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
 from regnal.replay.evidence.evidence import MemberEvent
-from regnal.replay.logs.timeline import TimedLogEvent
+lazy from regnal.replay.logs.timeline import TimedLogEvent
 
-SourceRecord = MemberEvent[object] | TimedLogEvent
+type SourceRecord = MemberEvent[object] | TimedLogEvent
 """A journal record or a log line."""
 
 

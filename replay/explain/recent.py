@@ -1,5 +1,6 @@
 """Find the latest incident without reading all of a large journal."""
 
+from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import islice
 from math import inf
@@ -9,15 +10,20 @@ from typing import NamedTuple
 from regnal.journal.hlc import format_wall_time
 from regnal.journal.paths import Segment, list_segments
 from regnal.journal.segment_input import segment_start_time
-from regnal.messages.base import Bytes
 from regnal.replay.evidence.evidence import Timestamp
+from regnal.replay.evidence.incidents import DetectedIncident
 from regnal.replay.evidence.wall_clock import format_clock, parse_wall_time
 from regnal.replay.explain.investigation import AFTERMATH_PERIOD, Investigation
-from regnal.replay.explain.journal_index import JournalIndex, read_index
+from regnal.replay.explain.journal_index import IndexedEvent, JournalIndex, read_index
 from regnal.replay.explain.report import Trouble
 
-SMALL_JOURNAL: Bytes = 4 << 20
-"""Size on disk up to which the journals are always read completely."""
+SMALL_JOURNAL = 10_000
+"""Number of records before the last segments up to which the journals are always read completely."""
+
+EARLIER_OUTAGES = 2
+"""Number of complete outages that suffice as the context of an outage. In a rapid series of
+incidents, that is much less than `AFTERMATH_PERIOD`.
+"""
 
 GROWTH = 3
 """Factor by which the number of segments grows between two attempts."""
@@ -56,16 +62,18 @@ def investigate_latest(
     completely. Raises OSError.
     """
     journals = [list_segments(directory) for directory in directories]
-    if (
-        sum(one.path.stat().st_size for each in journals for one in each)
-        > SMALL_JOURNAL
-    ):
+    if sum(each[-1].first - each[0].first for each in journals if each) > SMALL_JOURNAL:
+        outage_at = -inf
         for period, changed_at in _choose_periods(directories, max(journals, key=len)):
+            if period.until < outage_at:
+                continue  # It could only show an older incident.
             found = analyze(_format(period.since), _format(period.until))
             if _is_conclusive(found, period, changed_at):
                 note = Trouble(code="RECENT_RECORDS_ONLY", text=period.describe_rest())
                 found.problems += (note,)
                 return found
+            outages = (one for one in found.incidents if one.severity == "outage")
+            outage_at = max([outage_at, *(one.started for one in outages)])
     return analyze(None, None)
 
 
@@ -76,22 +84,26 @@ def _format(at: Timestamp) -> str | None:
 def _choose_periods(
     directories: Collection[Path], segments: Sequence[Segment]
 ) -> Iterator[tuple[Period, Timestamp]]:
-    """Yield the last segment, the periods that the index names, and then ever more segments.
+    """Yield the last segment, the periods that the index names, and then ever more segments. The
+    last segment is not tried alone if the first of those periods extends to the end.
 
     Each comes with the time of the last change of leader that it may not show.
     """
-    tails = _list_tails(segments)
-    for last in islice(tails, 1):
+    last = Period(parse_wall_time(segment_start_time(segments[-1]) or "") + 0.001)
+    index = read_index(directories)
+    indexed = (
+        list(islice(_list_indexed(index, last), MAX_INDEXED_PERIODS)) if index else []
+    )
+    if not indexed or indexed[0].until != inf:
         yield last, -inf
-        if (index := read_index(directories)) is not None:
-            for period in islice(_list_indexed(index, last), MAX_INDEXED_PERIODS):
-                yield period, index.leader_changed_at
-    yield from ((tail, -inf) for tail in tails)
+    if index is not None:
+        yield from ((period, index.leader_changed_at) for period in indexed)
+    yield from ((tail, -inf) for tail in _list_tails(segments))
 
 
 def _list_tails(segments: Sequence[Segment]) -> Iterator[Period]:
     """Yield ever longer periods, each from just after the start of a segment to the end."""
-    count = 1
+    count = GROWTH
     while count * GROWTH <= len(segments):
         if start := segment_start_time(segments[-count]):
             yield Period(parse_wall_time(start) + 0.001)
@@ -103,20 +115,48 @@ def _list_indexed(index: JournalIndex, last: Period) -> Iterator[Period]:
     first. A start may follow an outage that no daemon survived to record.
     """
     periods: list[Period] = []
-    for began, ended in sorted(index.events, key=lambda one: one[1], reverse=True):
-        period = Period(began - 2 * AFTERMATH_PERIOD, ended + AFTERMATH_PERIOD)
+    has_outage = False
+    for event in sorted(index.events, key=lambda one: one.ended, reverse=True):
+        period = Period(_find_start(index, event), event.ended + AFTERMATH_PERIOD)
         if periods and period.until >= periods[-1].since:
-            later = periods.pop()
+            later = periods[-1] if has_outage else periods.pop()
             period = Period(min(period.since, later.since), later.until)
         periods.append(period)
+        has_outage = event.is_outage
     for period in periods:
         yield period if period.until < last.since else Period(period.since)
+
+
+def _find_start(index: JournalIndex, event: IndexedEvent) -> Timestamp:
+    """Return the time from which to read for the context of the event."""
+    # The first interruption is only read in part.
+    position = bisect_left(index.interruptions, event.began) - EARLIER_OUTAGES - 1
+    earlier = (
+        index.interruptions[position] if event.is_outage and position >= 0 else -inf
+    )
+    return max(event.began - 2 * AFTERMATH_PERIOD, earlier)
+
+
+def _has_context(
+    found: Investigation, incident: DetectedIncident, since: Timestamp
+) -> bool:
+    """Return True if the records from `since` on show what led to the incident."""
+    if incident.started >= since + AFTERMATH_PERIOD:
+        return True
+    earlier = [
+        one
+        for one in found.incidents
+        if one.outage is not None
+        and since < one.started
+        and one.ended <= incident.started
+    ]
+    return incident.severity == "outage" and len(earlier) >= EARLIER_OUTAGES
 
 
 def _is_conclusive(found: Investigation, period: Period, changed_at: Timestamp) -> bool:
     """Return True if the period has the latest serious incident, with its cause and its end."""
     serious = found.find_serious()
-    if not serious or serious[-1].started < period.since + AFTERMATH_PERIOD:
+    if not serious or not _has_context(found, serious[-1], period.since):
         return False
     incident = serious[-1]
     if period.until == inf:

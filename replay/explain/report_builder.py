@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from regnal.messages.base import MemberName, Seconds, Timeline
-from regnal.replay.evidence.evidence import Timestamp
+from regnal.replay.evidence.evidence import MemberEvent, Timestamp
 from regnal.replay.evidence.incidents import IncidentSeverity
 from regnal.replay.explain.clauses import describe_caveats
 from regnal.replay.explain.findings import CauseAnalysis, SourceRecord
@@ -31,8 +31,7 @@ from regnal.replay.explain.report import (
     Verdict,
     View,
 )
-from regnal.replay.logs.event_text import describe_log_event
-from regnal.replay.logs.timeline import TimedLogEvent
+lazy from regnal.replay.logs.event_text import describe_log_event
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -158,20 +157,20 @@ def build_verdict(incident: ExplainedIncident) -> Verdict:
 
 
 def describe_source_record(record: SourceRecord) -> str:
-    if isinstance(record, TimedLogEvent):
+    if not isinstance(record, MemberEvent):
         return describe_log_event(record)
     part, slash, rule = record.kind.partition("/")
     return describe_record(rule or part, record.data, is_decision=bool(slash))
 
 
 def build_reference(record: SourceRecord) -> Reference:
-    if isinstance(record, TimedLogEvent):
+    if not isinstance(record, MemberEvent):
         return Reference(member=record.member, record=record.line, log=record.log)
     return Reference(member=record.member, record=record.record)
 
 
 def _build_proof(record: SourceRecord) -> Proof:
-    quotation = f": “{record.text}”" if isinstance(record, TimedLogEvent) else ""
+    quotation = "" if isinstance(record, MemberEvent) else f": “{record.text}”"
     return Proof(
         moment=record.timestamp,
         member=record.member,

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from regnal.journal.reader import JournalWindow
-from regnal.messages.base import MemberName, Seconds
+from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.frozen import frozen
 from regnal.replay.evidence.evidence import Evidence, Timestamp
 from regnal.replay.evidence.member_history import BootTime
@@ -110,7 +110,17 @@ def _read_member_records(
 ) -> Iterator[MemberRecord]:
     boots = {run.incarnation: run.boot for run in evidence.histories[member].runs}
     after = _find_record_before(evidence, member, since)
-    for entry in scan_records(directory, JournalWindow(after=after)):
+    distinct_boots = set(boots.values())
+
+    def may_matter(at: Instant) -> bool:
+        times = (
+            evidence.clocks.to_timestamp(BootTime(one, at)) for one in distinct_boots
+        )
+        return any(since <= one <= until or one > until + READ_MARGIN for one in times)
+
+    for entry in scan_records(
+        directory, JournalWindow(after=after), time_filter=may_matter
+    ):
         if entry.kind not in ("message", "step"):
             continue
         boot = boots.get(_get_incarnation(entry))
@@ -133,7 +143,10 @@ def _find_record_before(
             evidence.start, since - READ_MARGIN, object, member=member
         )
     )
-    return max(0, max(earlier, default=0) - 1)
+    first = min(
+        (run.first_record for run in evidence.histories[member].runs), default=0
+    )
+    return max(0, max(earlier, default=first) - 1)
 
 
 def _get_incarnation(entry: ScannedRecord) -> int:

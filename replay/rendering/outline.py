@@ -21,8 +21,8 @@ from regnal.replay.explain.report import (
     Verdict,
     View,
 )
-from regnal.replay.log_analysis.outages import UNNAMED
-from regnal.replay.logs.members import ANONYMOUS
+lazy from regnal.replay.log_analysis.outages import UNNAMED
+lazy from regnal.replay.logs.members import ANONYMOUS
 
 BAR_WIDTH = 30
 """Width of the longest phase bar, in characters."""
@@ -207,7 +207,7 @@ def _build_title(report: Story) -> str:
         kind = "the cluster probably had no working leader"
     elif report.kind == "leader_key_lost" and report.source == "logs":
         kind = "a member lost the leader key"  # The logs may not show its return.
-    unknown = (None, UNNAMED, ANONYMOUS)
+    unknown = (None, UNNAMED, ANONYMOUS) if report.source == "logs" else (None,)
     former = "" if report.former in unknown else report.former
     if report.kind != "leader_changed" or report.leader in (*unknown, former):
         return f"{kind} ({former})" if former else kind

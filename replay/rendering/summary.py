@@ -8,7 +8,6 @@ from collections.abc import Iterator, Sequence
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain.causes import REQUESTED_CAUSES
 from regnal.replay.explain.report import POLLED, Advice, Candidate, Phase, Story
-from regnal.replay.log_analysis.minor_incidents import NO_INCIDENT
 from regnal.replay.rendering.outline import (
     Outline,
     ReportSection,
@@ -19,6 +18,7 @@ from regnal.replay.rendering.outline import (
     format_cause,
     lacks_a_journal,
 )
+lazy from regnal.replay.log_analysis.minor_incidents import NO_INCIDENT
 
 BAR_WIDTH = 10
 """Width of the longest phase bar, in characters."""
@@ -191,7 +191,7 @@ def _closing_rows(report: Story) -> Iterator[Sequence[str]]:
     detail.
     """
     verdict = report.verdict
-    if report.kind != NO_INCIDENT:
+    if report.source != "logs" or report.kind != NO_INCIDENT:
         yield ["cause", format_cause(verdict)]
     yield ["remedy", verdict.remedy]
     if verdict.missing or verdict.alternatives:

@@ -14,8 +14,8 @@ from regnal.journal.printable import replace_unprintable
 from regnal.journal.progress import Progress
 from regnal.messages.base import MemberName
 from regnal.messages.frozen import frozen
-from regnal.replay.logs.log_events import Log
 from regnal.replay.sources.problems import ProblemCode, SourceProblem
+lazy from regnal.replay.logs.log_events import Log
 
 
 @frozen

@@ -23,7 +23,6 @@ from regnal.messages.base import MemberName
 from regnal.messages.frozen import frozen, replace
 from regnal.messages.identity import MemberIdentity
 from regnal.messages.settings import COORDINATOR_GROUP
-from regnal.replay.logs.log_events import Log
 from regnal.replay.sources.discovery import (
     CollectedSources,
     SourceRequest,
@@ -38,6 +37,7 @@ from regnal.replay.sources.grouping import (
 from regnal.replay.sources.locations import read_sources
 from regnal.replay.sources.problems import SourceProblem
 from regnal.replay.sources.rest import ANONYMOUS, DownloadTarget, fetch
+lazy from regnal.replay.logs.log_events import Log
 
 
 @frozen

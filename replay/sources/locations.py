@@ -12,7 +12,8 @@ from regnal.replay.sources.discovery import (
     TemporaryStorage,
 )
 from regnal.replay.sources.files import find_in_directory, find_in_file
-from regnal.replay.sources.logs import (
+from regnal.replay.sources.rest import find_in_clusters
+lazy from regnal.replay.sources.logs import (
     PIPE,
     explain_unread_format,
     find_in_log,
@@ -20,8 +21,7 @@ from regnal.replay.sources.logs import (
     find_in_pipe,
     is_text,
 )
-from regnal.replay.sources.rest import find_in_clusters
-from regnal.replay.sources.stream import find_in_stream
+lazy from regnal.replay.sources.stream import find_in_stream
 
 SOURCE_KINDS = (
     "a journal directory or a parent of several, a bundle (.tar.gz), a log, "

@@ -18,21 +18,19 @@ from regnal.messages.frozen import frozen
 from regnal.messages.settings import COORDINATOR_GROUP
 from regnal.replay.evidence.wall_clock import parse_wall_time
 from regnal.replay.explain.causes import CAUSES
-from regnal.replay.explain.citus_groups import CitusInvestigation
 from regnal.replay.explain.investigation import LATEST, Investigation, NoSuchIncident
-from regnal.replay.explain.journal_generations import CombinedInvestigation
 from regnal.replay.explain.recent import investigate_latest
 from regnal.replay.explain.report import IncidentTold, Story, Trouble
-from regnal.replay.log_analysis.investigation import LogInvestigation
-from regnal.replay.log_analysis.merge_with_journals import merge_log_report
-from regnal.replay.rendering.html.page import render_html
-from regnal.replay.rendering.markdown import render_causes_table, render_markdown
-from regnal.replay.rendering.text import render_incident_list, render_text
 from regnal.replay.sources.journal_set import JournalSet
+lazy from regnal.replay.explain.citus_groups import CitusInvestigation
+lazy from regnal.replay.explain.journal_generations import CombinedInvestigation
+lazy from regnal.replay.log_analysis.investigation import LogInvestigation
+lazy from regnal.replay.log_analysis.merge_with_journals import merge_log_report
+lazy from regnal.replay.rendering.html.page import render_html
+lazy from regnal.replay.rendering.markdown import render_causes_table, render_markdown
+lazy from regnal.replay.rendering.text import render_incident_list, render_text
 
 ReportFormat = Literal["text", "markdown", "json", "html"]
-
-"""The type by which an investigation represents an incident."""
 
 STYLES: dict[str, dict[str, Any]] = {
     "heading": {"bold": True},
@@ -148,14 +146,9 @@ def investigate(
     logs that were given in addition to journals. With `is_latest`, the first result may lack
     the incidents before the latest.
     """
-    logs = LogInvestigation(
-        case.logs,
-        since=0.0 if since is None else parse_wall_time(since),
-        until=math.inf if until is None else parse_wall_time(until),
-        problems=() if case.journals else _list_problems(case),
-    )
     if not case.journals:
-        return logs, None
+        return _investigate_logs(case, since, until), None
+    logs = _investigate_logs(case, since, until) if case.logs else None
     if case.group is None and is_latest and not (since or until or case.past):
         journals = {journal.member: journal.directory for journal in case.journals}
         return investigate_latest(
@@ -179,6 +172,17 @@ def investigate(
         if group in (*reported, COORDINATOR_GROUP)
     }
     return CitusInvestigation(investigations, reported), logs
+
+
+def _investigate_logs(
+    case: JournalSet, since: str | None, until: str | None
+) -> LogInvestigation:
+    return LogInvestigation(
+        case.logs,
+        since=0.0 if since is None else parse_wall_time(since),
+        until=math.inf if until is None else parse_wall_time(until),
+        problems=() if case.journals else _list_problems(case),
+    )
 
 
 def _list_problems(case: JournalSet) -> tuple[Trouble, ...]:

@@ -9,15 +9,15 @@ from typing import Any
 
 import click
 
-from regnal.cli.analysis.filter_hints import print_filter_hints
 from regnal.cli.ctl.times import print_interpretation
-from regnal.journal.appender import ChainHead
 from regnal.journal.hlc import Microseconds, wall_clock
 from regnal.journal.paths import find_journals
-from regnal.journal.peer_attestation import parse_head
 from regnal.journal.reader import JournalRecord, JournalWindow
 from regnal.journal.time_args import parse_time_argument
 from regnal.messages.frozen import frozen
+lazy from regnal.cli.analysis.filter_hints import print_filter_hints
+lazy from regnal.journal.appender import ChainHead
+lazy from regnal.journal.peer_attestation import parse_head
 
 EXIT_DAMAGED = 1
 EXIT_UNREADABLE = 2

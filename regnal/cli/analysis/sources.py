@@ -13,25 +13,25 @@ from typing import Any, NamedTuple
 import click
 
 from regnal.bridges.http.options import ClientOptions
-from regnal.bridges.nats.options import NatsOptions
-from regnal.bridges.otlp.options import OtlpOptions
 from regnal.cli.analysis.journal_filter import JournalNotReadable, parse_time_option
 from regnal.cli.progress import show_progress
-from regnal.configuration.cross_validation import otel_problems
-from regnal.configuration.local import LocalSource
 from regnal.configuration.problems import ConfigurationError
-from regnal.configuration.schema_publishing import NATS, OTEL
-from regnal.configuration.source import ConfigurationSource
 from regnal.configuration.tree import Document
-from regnal.configuration.validation import with_defaults
 from regnal.journal.progress import Progress
 from regnal.messages.frozen import frozen, replace
 from regnal.replay.sources.journal_set import JournalSet, open_journals
 from regnal.replay.sources.locations import SOURCE_KINDS
 from regnal.replay.sources.problems import SourceProblem
-from regnal.runtime.client_options import ctl_options
-from regnal.runtime.export_options import nats_client_options, otel_client_options
-from regnal.runtime.options import journal_options
+lazy from regnal.bridges.nats.options import NatsOptions
+lazy from regnal.bridges.otlp.options import OtlpOptions
+lazy from regnal.configuration.cross_validation import otel_problems
+lazy from regnal.configuration.local import LocalSource
+lazy from regnal.configuration.schema_publishing import NATS, OTEL
+lazy from regnal.configuration.source import ConfigurationSource
+lazy from regnal.configuration.validation import with_defaults
+lazy from regnal.runtime.client_options import ctl_options
+lazy from regnal.runtime.export_options import nats_client_options, otel_client_options
+lazy from regnal.runtime.options import journal_options
 
 JOURNAL_DIR_VARIABLE = "REGNAL_JOURNAL_DIR"
 """The environment variable that names the journal directory if no PLACE is given."""

@@ -8,14 +8,14 @@ from collections.abc import Callable, Iterable, Iterator
 
 import click
 
-from regnal.bridges.postgres.guc.rules import load_rules
 from regnal.bridges.schema.types import Section
 from regnal.cli.ctl.dcs_connect import open_cluster_dcs
 from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.ctl.session import CtlSession
-from regnal.configuration.schema import DYNAMIC_SCHEMA
 from regnal.messages.cluster import ClusterView
 from regnal.operations.errors import CommandError
+lazy from regnal.bridges.postgres.guc.rules import load_rules
+lazy from regnal.configuration.schema import DYNAMIC_SCHEMA
 
 Completer = Callable[[click.Context, click.Parameter, str], list[str]]
 

@@ -5,8 +5,8 @@ from collections.abc import Iterable
 import click
 
 from regnal.cli.ctl.completion import completer, open_session, read_cluster
-from regnal.cli.ctl.incident_lists import gather_incidents
-from regnal.operations.member_client import CtlMemberClient
+lazy from regnal.cli.ctl.incident_lists import gather_incidents
+lazy from regnal.operations.member_client import CtlMemberClient
 
 
 @completer

@@ -5,6 +5,7 @@ from functools import partial
 import pytest
 
 from benchmarks import journal_read
+from regnal.journal import reader
 from regnal.journal.options import JournalOptions
 from regnal.journal.paths import list_segments
 from regnal.replay.explain import recent
@@ -63,15 +64,19 @@ def cluster(tmp_path, monkeypatch):
     return simulated
 
 
+def explain_latest(directory):
+    journals = {name: directory / name for name in MEMBERS}
+    found = recent.investigate_latest(
+        journals.values(),
+        lambda since, until: Investigation(journals, since=since, read_until=until),
+    )
+    return found.build_report(found.find(LATEST))
+
+
 def explain_both_ways(directory):
     """Return the latest report from as few records as possible, and from all of them."""
-    journals = {name: directory / name for name in MEMBERS}
-
-    def analyze(since, until):
-        return Investigation(journals, since=since, read_until=until)
-
-    both = recent.investigate_latest(journals.values(), analyze), analyze(None, None)
-    quick, complete = (found.build_report(found.find(LATEST)) for found in both)
+    whole = Investigation({name: directory / name for name in MEMBERS})
+    quick, complete = explain_latest(directory), whole.build_report(whole.find(LATEST))
     assert (quick.name, quick.verdict.root, quick.loss) == (
         complete.name,
         complete.verdict.root,
@@ -113,3 +118,37 @@ def test_later_outage_that_no_daemon_recorded_is_found(cluster, tmp_path):
     quick, _ = explain_both_ways(tmp_path)
     assert quick.former != "pg1"
     assert "RECENT_RECORDS_ONLY" in {one.code for one in quick.troubles}
+
+
+def test_parsed_records_do_not_grow_with_earlier_incidents(tmp_path, monkeypatch):
+    monkeypatch.setattr(recording, "OPTIONS", JournalOptions(segment_age=20.0))
+    monkeypatch.setattr(recent, "SMALL_JOURNAL", 0)
+    parse, parsed = reader.parse_record_fields, []
+
+    def count(*arguments):
+        parsed.append(arguments[1])
+        return parse(*arguments)
+
+    monkeypatch.setattr(reader, "parse_record_fields", count)
+    counts = []
+    for crashes in (5, 12):
+        directory = tmp_path / str(crashes)
+        directory.mkdir()
+        simulated = RecordedCluster(directory, MEMBERS, seed=1)
+        simulated.start()
+        simulated.run(60)
+        for _ in range(crashes):
+            simulated.kill_postgres(*simulated.primaries)
+            simulated.run(40)
+        simulated.close()
+        parsed.clear()
+        quick = explain_latest(directory)
+        counts.append(len(parsed))
+        whole = Investigation({name: directory / name for name in MEMBERS})
+        complete = whole.build_report(whole.find(LATEST))
+        assert quick.verdict.sentence == complete.verdict.sentence
+        assert [one.text for one in quick.events] == [
+            one.text for one in complete.events
+        ]
+        assert quick.advice == complete.advice
+    assert counts[1] < 1.5 * counts[0]
