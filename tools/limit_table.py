@@ -29,7 +29,7 @@ from regnal.operations import rest_client
 from regnal.replay.explain import window
 from regnal.replay.logs import log_events, pasted_text
 from regnal.replay.sources import logs, rest, stream
-from regnal.runtime import publisher
+from regnal.runtime import explain_process, publisher
 
 HEADER = "| Subject | Limit | Beyond the limit |"
 
@@ -197,6 +197,11 @@ def _reader_rows() -> list[Row]:
             "Records of a member in one report",
             window.MAXIMUM_ENTRIES,
             "Later ones are left out.",
+        ),
+        (
+            "Memory for a report that the daemon builds",
+            _size(explain_process.MEMORY_LIMIT),
+            "The report fails.",
         ),
         ("Log files in a directory", logs.MAX_FILES, "The others are not read."),
         (

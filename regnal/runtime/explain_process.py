@@ -35,8 +35,10 @@ OUTPUT_LIMIT: Bytes = 16 * 1024 * 1024
 ERROR_LIMIT: Bytes = 4096
 """Maximum amount of error output that is kept."""
 
-MEMORY_LIMIT: Bytes = 2 * 1024 * 1024 * 1024
-"""Address space limit, so that an explanation cannot take PostgreSQL's memory."""
+MEMORY_LIMIT: Bytes = 512 * 1024 * 1024
+"""Limit on private memory, including the stacks of threads, so that an explanation cannot take
+PostgreSQL's memory.
+"""
 
 NICENESS = 19
 OOM_SCORE = 1000
@@ -295,7 +297,7 @@ def _lower_priority(pid: int) -> None:
     """
     with contextlib.suppress(OSError):
         os.setpriority(os.PRIO_PROCESS, pid, NICENESS)
-        resource.prlimit(pid, resource.RLIMIT_AS, (MEMORY_LIMIT, MEMORY_LIMIT))
+        resource.prlimit(pid, resource.RLIMIT_DATA, (MEMORY_LIMIT, MEMORY_LIMIT))
         Path(f"/proc/{pid}/oom_score_adj").write_text(str(OOM_SCORE))
 
 

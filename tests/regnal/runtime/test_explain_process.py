@@ -89,13 +89,13 @@ def test_process_has_low_priority_and_a_memory_limit(tmp_path: Path) -> None:
         f"while os.nice(0) < {NICENESS} and time.monotonic() < end: time.sleep(0.01)\n"
         "while pathlib.Path('/proc/self/oom_score_adj').read_text().strip() "
         f"!= '{OOM_SCORE}' and time.monotonic() < end: time.sleep(0.01)\n"
-        "print(os.nice(0), resource.getrlimit(resource.RLIMIT_AS)[0])"
+        "print(os.nice(0), resource.getrlimit(resource.RLIMIT_DATA)[0])"
     )
     niceness, memory = run_low_priority(
         python(program), never_canceled()
     ).output.split()
     assert int(niceness) == NICENESS
-    assert 0 < int(memory) <= 2 * 1024**3
+    assert 0 < int(memory) <= 512 * 1024**2
     assert os.nice(0) < NICENESS
 
 
