@@ -7,7 +7,7 @@ these two values for every actor.
 
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import fields
+from dataclasses import fields, is_dataclass
 from typing import Any
 
 from pydantic_core import PydanticSerializationError, to_jsonable_python
@@ -102,4 +102,6 @@ def _is_repeated(
     """Return True if the field is a large value that equals the one in the previous
     record.
     """
-    return isinstance(values[name], Value) and values[name] == previous.get(name)
+    value = values[name]
+    is_large = isinstance(value, Value) or is_dataclass(value)
+    return is_large and value == previous.get(name)

@@ -33,6 +33,7 @@ from regnal.journal.entries import (
 from regnal.journal.hlc import MessageStamper, format_hlc, format_wall_time
 from regnal.journal.options import JournalOptions
 from regnal.journal.paths import RecordNumber, segment_path
+from regnal.journal.pieces import PieceWriter
 from regnal.journal.recovery import note_body, recover, seal_body
 from regnal.journal.segment_file import SegmentFile
 from regnal.journal.stop_marker import is_marked_stopped
@@ -105,6 +106,10 @@ class JournalAppender:
         self._pending: deque[RecordGroup] = deque()
         self._rotation_reason: str | None = "opened"
         """The reason for starting a new segment, or None to continue the current one."""
+
+        self._pieces = PieceWriter()
+        self._content_size: Bytes = 0
+        """Size of the segment's records after its opening snapshot, with their values whole."""
 
         self._segment_started_at: Instant = 0.0
         self._file_checked_at: Instant = 0.0
@@ -273,7 +278,7 @@ class JournalAppender:
         self._is_coalesce_file_stale = True
         if _follows_gap(groups[-1]):
             self._rotation_reason = "gap"
-        elif self.file.size >= self._options.segment_bytes:
+        elif self._content_size >= self._options.segment_bytes:
             self._rotation_reason = "size"
 
     def _append(self, bodies: Iterable[Body]) -> ChainHead:
@@ -281,12 +286,19 @@ class JournalAppender:
         OSError.
         """
         assert self.file is not None
-        head, lines = self.head, []
+        head, lines, size = self.head, [], 0
         for body in bodies:
-            text, record_hash = encode_line(head.number + 1, body, head.hash)
+            stored = self._pieces.split(head.number + 1, body)
+            text, record_hash = encode_line(head.number + 1, stored, head.hash)
             head = ChainHead(head.number + 1, record_hash)
             lines.append(text)
-        self.file.append(b"".join(lines))
+            size += len(text) - len(stored) + len(body)
+        try:
+            self.file.append(b"".join(lines))
+        except OSError:
+            self._pieces.forget()
+            raise
+        self._content_size += size
         return head
 
     def _rotate_if_due(self) -> None:
@@ -314,7 +326,7 @@ class JournalAppender:
         at = self._stamper.clocks.boot()
         self._directory.mkdir(parents=True, exist_ok=True)
         file = SegmentFile(segment_path(self._directory, self.head.number + 1))
-        self.file = file
+        self.file, self._pieces = file, PieceWriter()
         try:
             self.head = self._append(
                 [
@@ -330,6 +342,7 @@ class JournalAppender:
                 file.path.unlink()
             raise
         self._segment_started_at, self._follows_gap = at, False
+        self._content_size = 0
         self._is_coalesce_file_stale = True
 
     def _undelivered_bodies(self) -> Iterator[Body]:

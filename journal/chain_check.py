@@ -23,11 +23,20 @@ from regnal.journal.printable import replace_unprintable
 from regnal.messages.base import Bytes
 
 DamageKind = Literal[
-    "unreadable", "changed", "missing", "order", "broken", "torn", "unfinished", "newer"
+    "unreadable",
+    "dependent",
+    "changed",
+    "missing",
+    "order",
+    "broken",
+    "torn",
+    "unfinished",
+    "newer",
 ]
 """The kinds of journal damage.
 
 - unreadable: the line is not a record.
+- dependent: the line is intact, but repeats text of a record that is not available.
 - changed: the record does not match its hash.
 - missing: record numbers are skipped.
 - order: a record number is repeated or out of order.

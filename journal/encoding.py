@@ -24,7 +24,7 @@ from regnal.messages.base import Instant, Message, kind_of
 from regnal.messages.envelope import Envelope, HybridTime, MessageId, PartName
 from regnal.messages.masking import SecretMask
 
-FORMAT = 1
+FORMAT = 2
 """Version of the journal format, covering segments, the hash chain and record kinds."""
 
 Hash: TypeAlias = str

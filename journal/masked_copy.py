@@ -12,8 +12,10 @@ from pathlib import Path
 
 from pydantic_core import from_json
 
+from regnal.journal.chain_check import ChainVerifier
 from regnal.journal.encoding import NO_HASH, Hash, chain_hash, masked_line
 from regnal.journal.paths import COALESCE_FILE, Segment, list_segments, segment_path
+from regnal.journal.pieces import PieceReader, join_lines
 from regnal.journal.reader import JournalWindow
 from regnal.journal.restores import copy_steps
 from regnal.journal.segment_input import (
@@ -32,7 +34,7 @@ def has_secrets(directory: Path, window: JournalWindow) -> bool:
     selected = select_segments(
         list_segments(directory), since=window.since, until=window.until
     )
-    files = (_held_lines(directory), *map(_lines, selected))
+    files = (_held_lines(directory), *(join_lines(_lines(one)) for one in selected))
     return any(masked_line(text) != text for lines in files for text in lines)
 
 
@@ -48,7 +50,7 @@ def write_masked_copy(directory: Path, target: Path) -> None:
     for segment in list_segments(directory):
         path = segment_path(target, segment.first)
         with gzip.open(f"{path}.gz", "xb", compresslevel=1) as file:
-            file.writelines(map(rewriter.mask_line, _lines(segment)))
+            file.writelines(rewriter.mask_segment(segment))
         if segment.is_pinned:
             (target / segment.pin.name).write_bytes(segment.pin.read_bytes())
 
@@ -72,8 +74,19 @@ class _ChainRewriter:
         self._new: Hash = NO_HASH
         """The hash of the previous record in the original and in the copy."""
 
-    def mask_line(self, text: bytes) -> bytes:
-        masked = masked_line(text)
+    def mask_segment(self, segment: Segment) -> Iterator[bytes]:
+        """Yield the masked lines. The intact ones are joined, because a secret can span pieces."""
+        verifier, pieces, offset = ChainVerifier(), PieceReader(), 0
+        for text in _lines(segment):
+            is_intact = (
+                verifier.try_advance(text)
+                or verifier.verify_line(text, segment.path, offset).number
+            )
+            offset += len(text)
+            whole = pieces.try_join(text) if is_intact else text
+            yield self._rehash(text, masked_line(whole))
+
+    def _rehash(self, text: bytes, masked: bytes) -> bytes:
         covered, found, tail = text.rpartition(_HASH_FIELD)
         if not found or not tail.endswith(b'"}\n'):
             return masked

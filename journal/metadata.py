@@ -7,6 +7,7 @@ is not verified.
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ from pydantic_core import from_json
 
 from regnal.journal.hlc import Incarnation
 from regnal.journal.paths import Segment, list_segments
+from regnal.journal.pieces import join_lines
 from regnal.journal.segment_input import (
     MAXIMUM_LINE,
     READ_ERRORS,
@@ -201,8 +203,7 @@ def _lines(segment: Segment) -> Iterator[bytes]:
     """Yield the segment's lines up to the first read error."""
     try:
         with open_segment(segment) as file:
-            while text := file.readline(MAXIMUM_LINE):
-                yield text
+            yield from join_lines(iter(partial(file.readline, MAXIMUM_LINE), b""))
     except READ_ERRORS:
         return
 

@@ -12,8 +12,9 @@ class JournalOptions:
     """Journal limits. The defaults suit a small cluster on one disk."""
 
     segment_bytes: Bytes = 8 * MEBIBYTE
-    """Size at which a segment is sealed and a new one is started. Readers begin at the start of
-    a segment, so this limits the time to explain an incident or to replay a state.
+    """Size of the records, with repeated text counted in full, at which a segment is sealed and a
+    new one is started. Readers begin at the start of a segment, so this limits the time to explain
+    an incident or to replay a state.
     """
 
     segment_age: Seconds = DAY

@@ -2,7 +2,7 @@
 
 `scan` reads from the first record to the last and yields damage where it occurs.
 `follow` continues as a running daemon appends records. Both verify the hash chain and
-keep only one line in memory.
+keep little in memory: one line, and the text that later lines can repeat.
 """
 
 import re
@@ -23,6 +23,7 @@ from regnal.journal.coalesce_buffer import (
 )
 from regnal.journal.encoding import HASH_SUFFIX_LENGTH, Body, Hash, masked_fields
 from regnal.journal.paths import COALESCE_FILE, RecordNumber, Segment, list_segments
+from regnal.journal.pieces import LostText, PieceReader, UnjoinableRecord
 from regnal.journal.record_schema import parse_record_fields
 from regnal.journal.segment_input import (
     MAXIMUM_LINE,
@@ -41,15 +42,24 @@ _TIMESTAMP = re.compile(rb'\{"n":\d+,"hlc":"([0-9T:.-]{%d}Z)' % (WALL_TIME_LENGT
 class JournalRecord:
     """One line of a journal, parsed on demand."""
 
-    __slots__ = ("_fields", "is_held", "kind", "line", "n")
+    __slots__ = ("_fields", "is_held", "kind", "line", "n", "stored_line")
 
     def __init__(
-        self, n: RecordNumber, kind: str, line: bytes, *, is_held: bool = False
+        self,
+        n: RecordNumber,
+        kind: str,
+        line: bytes,
+        *,
+        stored_line: bytes = b"",
+        is_held: bool = False,
     ) -> None:
         self.n = n
         self.kind = kind
         self.line = line
-        """The raw line, including its newline."""
+        """The line with its pieces joined (journal/pieces.py), including its newline."""
+
+        self.stored_line = stored_line or line
+        """The line in the file, which the hash covers."""
 
         self.is_held = is_held
         """True if the record is not yet in the chain. It has no hash, and its number
@@ -225,6 +235,7 @@ class SegmentReader:
         self._verb = "unpacked" if segment.is_compressed else "read"
         self._file = open_segment(segment)
         self._offset: Bytes = 0
+        self._pieces = PieceReader()
 
     def __enter__(self) -> SegmentReader:
         return self
@@ -240,8 +251,7 @@ class SegmentReader:
                 kind = try_advance(text)
                 if kind:
                     self._offset += len(text)
-                    self.is_finished = kind == "seal"
-                    yield JournalRecord(verifier.number, kind, text)
+                    yield self._join(verifier.number, kind, text)
                 elif text.endswith(b"\n") or len(text) == MAXIMUM_LINE:
                     yield from self._verify_line(text)
                 else:
@@ -281,8 +291,23 @@ class SegmentReader:
         if damage is not None:
             yield damage
         if number:
-            self.is_finished = kind == "seal"
-            yield JournalRecord(number, kind, text)
+            yield self._join(number, kind, text)
+
+    def _join(
+        self, number: RecordNumber, kind: str, text: bytes
+    ) -> JournalRecord | Damage:
+        """Return the record in the intact line that has just been read."""
+        self.is_finished = kind == "seal"
+        try:
+            return JournalRecord(
+                number, kind, self._pieces.join(text), stored_line=text
+            )
+        except UnjoinableRecord as error:
+            offset, reason = self._offset - len(text), f"cannot be read: {error}"
+            what: DamageKind = (
+                "dependent" if isinstance(error, LostText) else "unreadable"
+            )
+            return Damage(what, self._segment, offset, number, number, reason)
 
 
 def segments_in_window(directory: Path, window: JournalWindow) -> Sequence[Segment]:

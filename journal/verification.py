@@ -86,9 +86,9 @@ def verify(
 ) -> VerificationResult:
     """Verify the chain in the segments that overlap the window. Raises OSError.
 
-    A record number and hash from another host whose record retention has removed is
-    neither confirmed nor contradicted. `on_progress` is called periodically with the
-    number of bytes read.
+    A record number and hash from another host whose record retention has removed, or
+    whose record depends on a lost one, is neither confirmed nor contradicted. `on_progress`
+    is called periodically with the number of bytes read.
     """
     expected = set(attested_heads)
     numbers = {attested.number for attested in expected}
@@ -111,7 +111,7 @@ def verify(
             continue
         last = item
         records += 1
-        done += len(item.line)
+        done += len(item.stored_line)
         if records % PROGRESS_INTERVAL == 0:
             on_progress(done)
         match item.kind:
@@ -130,6 +130,7 @@ def verify(
         if item.n in numbers and ChainHead(item.n, item.hash) in expected:
             found.add(ChainHead(item.n, item.hash))
     head = ChainHead(0, NO_HASH) if last is None else ChainHead(last.n, last.hash)
+    dependent = {damage.first for damage in damages if damage.what == "dependent"}
     return VerificationResult(
         member=member,
         first=first,
@@ -145,7 +146,8 @@ def verify(
         contradicted=tuple(
             attested
             for attested in sorted(expected - found)
-            if not _was_removed(attested.number, first, expired)
+            if attested.number not in dependent
+            and not _was_removed(attested.number, first, expired)
         ),
         end="unknown"
         if last is None or window.until is not None

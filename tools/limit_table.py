@@ -24,7 +24,7 @@ from regnal.configuration import (
     secret_files,
     yaml_loader,
 )
-from regnal.journal import bundle_extract, expansion, segment_input
+from regnal.journal import bundle_extract, expansion, pieces, segment_input
 from regnal.operations import rest_client
 from regnal.replay.explain import window
 from regnal.replay.logs import log_events, pasted_text
@@ -168,6 +168,11 @@ def _reader_rows() -> list[Row]:
             "A journal record",
             _size(segment_input.MAXIMUM_LINE),
             "It is reported as damage.",
+        ),
+        (
+            "Values that one segment stores as pieces",
+            _size(pieces.MAXIMUM_JOINED),
+            "The daemon stores the rest whole. A reader reports the rest as damage.",
         ),
         ("Unpacked size of a bundle", _size(bundle_extract.MAXIMUM_SIZE), rejected),
         ("Files in a bundle", bundle_extract.MAXIMUM_FILES, rejected),

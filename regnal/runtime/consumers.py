@@ -150,7 +150,7 @@ class NatsJournalConsumer:
         return [
             OutgoingMessage(
                 subject,
-                item.line.rstrip(b"\n"),
+                item.stored_line.rstrip(b"\n"),
                 message_id(self._cluster, self._member, item.n, item.hash),
                 "application/json",
             )

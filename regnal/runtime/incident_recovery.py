@@ -31,6 +31,7 @@ from regnal.journal.encoding import HASH_SUFFIX_LENGTH, chain_hash
 from regnal.journal.entries import message_number
 from regnal.journal.hlc import Incarnation, parse_hlc
 from regnal.journal.paths import Segment, list_segments
+from regnal.journal.pieces import join_lines
 from regnal.journal.reader import JournalRecord
 from regnal.journal.segment_input import MAXIMUM_LINE
 from regnal.messages.base import Bytes, Instant, Message, Seconds, kind_of
@@ -401,7 +402,7 @@ def _lines(segment: Segment) -> Iterator[bytes]:
     be read.
     """
     with _open(segment) as file:
-        yield from iter(partial(file.readline, MAXIMUM_LINE), b"")
+        yield from join_lines(iter(partial(file.readline, MAXIMUM_LINE), b""))
 
 
 def _open(segment: Segment) -> BinaryIO | gzip.GzipFile:

@@ -184,7 +184,7 @@ def build_history(
         directory, window, record_filter=builder.needs, on_damage=builder.record_damage
     ):
         builder.process(entry)
-        progress(len(entry.record.line))
+        progress(len(entry.record.stored_line))
     if window.until is not None and builder.has_unexplained_gaps():
         # Retention records a removal in whichever segment is being written at the time.
         for item in scan(directory, JournalWindow(since=window.until)):
@@ -247,7 +247,12 @@ class HistoryBuilder:
             if damage.is_serious:
                 self._unexplained.append(damage)
         self._is_cut_off |= damage.is_cut_off
-        if damage.is_serious or damage.is_cut_off:
+        if damage.what == "dependent":
+            # One lost record can have hundreds of these, so report each segment once.
+            text = f"{damage.segment.name}: records that repeat text of a lost record cannot be read"
+            if text not in self.history.problems:
+                self.history.problems.append(text)
+        elif damage.is_serious or damage.is_cut_off:
             self.history.problems.append(str(damage))
 
     def has_unexplained_gaps(self) -> bool:

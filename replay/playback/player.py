@@ -214,6 +214,6 @@ def replay_journal(
     replayer = JournalReplayer(actors)
     for item in scan(directory, window, with_held=True, whole_segments=True):
         if isinstance(item, JournalRecord):
-            on_progress(len(item.line))
+            on_progress(len(item.stored_line))
         yield from replayer.process(item)
     yield from replayer.finish()

@@ -135,7 +135,7 @@ class _Rebuilder:
     ) -> None:
         for item in scan(directory, window, with_held=True):
             if isinstance(item, JournalRecord):
-                on_progress(len(item.line))
+                on_progress(len(item.stored_line))
                 self._first = self._first or item
                 if _is_beyond(item, when):
                     self._after = item

@@ -107,7 +107,7 @@ def verify_segment(
         ):
             break
         if isinstance(item, JournalRecord) and not is_next:
-            size = min(len(item.line) // task.density, left)
+            size = min(len(item.stored_line) // task.density, left)
             left -= size
             on_progress(size)
         for event in replayer.process(item):

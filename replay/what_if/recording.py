@@ -125,7 +125,7 @@ class MergedRecording:
             if isinstance(item, JournalRecord):
                 if last is not None and item.n > last:
                     break
-                size += len(item.line)
+                size += len(item.stored_line)
                 self._progress(f"replaying {member}", size, None)
             is_coalesced = is_coalesced and not _is_loss(item)
             is_snapshot = isinstance(item, JournalRecord) and item.kind == "snapshot"

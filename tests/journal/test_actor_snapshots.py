@@ -39,6 +39,11 @@ def restored(actor: ActorDefinition[Any], state: object) -> object:
     return decode_state(record, actor)
 
 
+def test_snapshot_has_the_memory_of_the_dcs_once() -> None:
+    bodies = ActorTracker("pg1", ACTORS).snapshot({"hlc": "", "at": 1.0})
+    assert sum(b'"dcs_memory":' in body for body in bodies) == 1
+
+
 @pytest.mark.parametrize("actor", ACTORS, ids=lambda actor: str(actor.name))
 @given(data=st.data())
 @examples(8)

@@ -5,6 +5,7 @@ import threading
 import tracemalloc
 from dataclasses import replace
 from pathlib import Path
+from random import Random
 
 import pytest
 from hypothesis import given
@@ -208,14 +209,14 @@ def test_damaged_compressed_segment_does_not_affect_others(
 def test_newer_journal_format_is_reported(tmp_path: Path) -> None:
     Member(tmp_path).open()
     path = last_segment(tmp_path)
-    start = _lines(path.read_bytes())[0].replace(b'"format":1', b'"format":2')
+    start = _lines(path.read_bytes())[0].replace(b'"format":2', b'"format":3')
     covered = start.rpartition(b',"hash"')[0]
     path.write_bytes(
         covered + b',"hash":"%b"}\n' % chain_hash(NO_HASH, covered).encode()
     )
     (damage,) = damages(tmp_path)
     assert damage.what == "newer"
-    assert "reads up to 1" in str(damage)
+    assert "reads up to 2" in str(damage)
 
 
 def test_a_reader_sees_plain_and_compressed_alike(whole: Path, tmp_path: Path) -> None:
@@ -282,8 +283,9 @@ def test_a_follower_sees_every_record_once_while_segments_come_and_go(
 @pytest.mark.heavy
 def test_reading_uses_bounded_memory(tmp_path: Path) -> None:
     member = Member(tmp_path).open()
-    for _ in range(4000):
-        member.enter(StoreUnreachable(error="x" * 1000, unanswered_for=1.0))
+    for number in range(4000):
+        error = Random(number).randbytes(500).hex()
+        member.enter(StoreUnreachable(error=error, unanswered_for=1.0))
     member.ledger.write()
     assert last_segment(tmp_path).stat().st_size > 4_000_000
     tracemalloc.start()

@@ -321,10 +321,10 @@ def test_newer_journal_format_is_reported(tmp_path: Path) -> None:
     whole = small_journal(tmp_path, segments=1)
     start, *rest = records(whole)
     body = start.line.partition(b",")[2].rpartition(b',"hash"')[0]
-    text, _ = encode_line(1, body.replace(b'"format":1', b'"format":2'), "0" * 32)
+    text, _ = encode_line(1, body.replace(b'"format":2', b'"format":3'), "0" * 32)
     path = list_segments(whole)[0].path
     path.write_bytes(b"".join([text, *(record.line for record in rest)]))
-    assert "reads up to 1" in str(damages(whole)[0])
+    assert "reads up to 2" in str(damages(whole)[0])
 
 
 def test_only_the_requested_time_range_is_read(tmp_path: Path) -> None:
