@@ -39,7 +39,13 @@ class ActorTracker:
         self._undelivered: deque[MessageEntry] = deque()
 
     def track(self, message: MessageEntry) -> None:
-        """Track a message until all its subscribers have received it."""
+        """Track a message until all its subscribers have received it, or it is skipped."""
+        if message.skipped is not None:
+            # The next segment must not repeat it, or a replay from there would deliver it.
+            for one in self._undelivered:
+                if one.id == message.skipped:
+                    self._undelivered.remove(one)
+                    break
         if self._routing_table[message.message_type]:
             self._undelivered.append(message)
             if len(self._undelivered) > MAXIMUM_UNDELIVERED:

@@ -14,6 +14,7 @@ from regnal.journal.encoding import (
 )
 from regnal.journal.hlc import format_hlc
 from regnal.messages.base import Bytes, Instant, Message
+from regnal.messages.daemon import ObservationSuperseded
 from regnal.messages.envelope import Envelope, HybridTime, MessageId, PartName
 
 RECORD_OVERHEAD: Bytes = 64
@@ -36,6 +37,9 @@ class MessageEntry:
     message_type: type[Message]
     body: Body
     coalescing_key: CoalescingKey | None
+    skipped: MessageId | None = None
+    """The earlier message that no actor will receive, if this one reports that."""
+
     is_written: bool = False
     """True if the message has been written or is queued for writing."""
 
@@ -139,11 +143,13 @@ def message_number(message: MessageId) -> int:
 
 
 def message_entry(envelope: Envelope[Message]) -> MessageEntry:
+    message = envelope.message
     return MessageEntry(
         id=envelope.id,
-        message_type=type(envelope.message),
+        message_type=type(message),
         body=message_body(envelope),
         coalescing_key=message_coalescing_key(envelope),
+        skipped=message.skipped if isinstance(message, ObservationSuperseded) else None,
     )
 
 

@@ -10,7 +10,7 @@ from regnal.actors.step import ActorDefinition, Step
 from regnal.journal.options import JournalOptions
 from regnal.messages.base import Message
 from regnal.messages.cluster import StoreUnreachable
-from regnal.messages.daemon import ActorFailed, ObservationSuperseded
+from regnal.messages.daemon import SHELL, ActorFailed, ObservationSuperseded
 from regnal.messages.envelope import Envelope
 from regnal.messages.lease import LeaderRenewed
 from regnal.messages.timers import TimerFired
@@ -119,6 +119,23 @@ def test_pruned_journal_is_replayed_from_its_snapshot(
     assert result.is_same
     assert result.steps == 1
     assert result.passed == 0
+
+
+def test_message_skipped_in_a_pruned_segment_is_not_replayed(tmp_path: Path) -> None:
+    member = Member(tmp_path).open()
+    skipped, newer = (
+        member.enter(StoreUnreachable(error="read", unanswered_for=1.0))
+        for _ in range(2)
+    )
+    member.mailbox.popleft()
+    member.enter(ObservationSuperseded(actor=SHELL, skipped=skipped.id, newer=newer.id))
+    member.ledger.rotate("size")
+    member.dispatch_next()
+    member.ledger.close()
+    min(tmp_path.glob("journal-*.jsonl")).unlink()
+    result = verify_replay(tmp_path)
+    assert result.differences == []
+    assert result.steps == 1
 
 
 def test_coalesced_interval_is_replayed_from_its_snapshot(tmp_path: Path) -> None:
