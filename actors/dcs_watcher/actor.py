@@ -179,13 +179,15 @@ def _apply_snapshot(
     keep_history = history_due or view.history is None or watcher.lacks_history
     keep_config = view.config is None or watcher.doubts_dcs
     resting = watcher.resting
-    if watcher.standing == "rolled_back" and before and before.sync != view.sync:
+    has_new_sync = before is not None and before.sync != view.sync
+    if watcher.standing == "rolled_back" and has_new_sync:
         # Another member has written back an older record than this one has.
         resting = tuple(key for key in resting if key not in ("config", "sync"))
     return replace(
         watcher,
         resting=resting,
         config=watcher.config if keep_config else view.config,
+        wrote_config=watcher.wrote_config and not has_new_sync,
         history=watcher.history if keep_history else view.history,
         history_due=history_due,
         failsafe=failsafe,
@@ -203,6 +205,7 @@ def _apply_write_result(watcher: DcsWatcher, key: str, *, written: bool) -> DcsW
         watcher,
         asked=remaining,
         resting=watcher.resting if key == "failsafe" else resting,
+        wrote_config=watcher.wrote_config or key == "config",
         history_due=watcher.history_due
         and (key != "history" or watcher.history_asked != watcher.history),
         failsafe=watcher.failsafe_asked if key == "failsafe" else watcher.failsafe,

@@ -175,6 +175,7 @@ def write_the_term_back(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     """Restore the `config` and `sync` keys after the DCS has lost writes (KNOW-06).
 
     The record comes first, so that only members with the latest one write their configuration.
+    Even an equal one is written, so that a pending write by a member with an older record fails.
     They apply no other until a second write of the record has announced it. A member that only
     continues its own term may have run under another DCS, and leaves the configuration alone.
     The record permits no early takeover, because nothing shows that its holder is still fenced.
@@ -193,9 +194,11 @@ def write_the_term_back(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     assert past.term is not None
     deadline = now + settings.retry_timeout
     command: WriteConfig | WriteSync
+    has_record = view.term is not None and view.term.descends_from(past.term)
+    is_restored = has_record and watcher.wrote_config and watcher.config == view.config
     is_proven = not watcher.dcs_memory.is_disputed
-    lacks_config = is_proven and watcher.config not in (None, view.config)
-    if lacks_config and view.term is not None and view.term.descends_from(past.term):
+    lacks_config = is_proven and watcher.config is not None and not is_restored
+    if lacks_config and has_record:
         assert watcher.config is not None
         revision = "absent" if view.config is None else view.config_revision
         key = "config"

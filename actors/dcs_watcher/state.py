@@ -104,6 +104,9 @@ class DcsWatcher(MemberStatus):
     none.
     """
 
+    wrote_config: bool = False
+    """True if this member has written `config` since the `sync` key last changed."""
+
     lacks_config: bool = False
     """True if this member was the leader and `config` was missing at the last cycle."""
 

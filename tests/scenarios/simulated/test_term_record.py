@@ -254,14 +254,9 @@ def test_restore_across_an_upgrade_does_not_revive_a_former_standby():
     assert world.has_all_acknowledged(primary_of(world))
 
 
-@pytest.mark.parametrize("seed", slow_after([4, 0, 1, 2], 2))
+@pytest.mark.parametrize("seed", slow_after([4, 23, 0, 1, 2], 2))
 @pytest.mark.parametrize("is_wiped", [False, True])
-def test_member_that_missed_a_change_does_not_write_its_settings_back(
-    seed, is_wiped, request
-):
-    if (seed, is_wiped) == (4, True):
-        reason = "docs/safety.md: the older record is written back first"
-        request.applymarker(pytest.mark.xfail(reason=reason, strict=True))
+def test_member_that_missed_a_change_does_not_write_its_settings_back(seed, is_wiped):
     world = running(seed=seed, **SETTINGS)
     create_config_key(world)
     backup = world.dcs.keys
