@@ -385,7 +385,7 @@ JOURNAL = Section(
             Size(minimum=64 * 1024),
             description=(
                 "The size at which the current segment is sealed and a new one is "
-                "started."
+                "started. Text that is stored once counts each time that it is repeated."
             ),
         ),
         "max_age": Option(
