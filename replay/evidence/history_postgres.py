@@ -61,9 +61,7 @@ class ServerTracker:
 
     def process(self, entry: ScannedRecord, when: BootTime, facts: Facts) -> None:
         history, number = self.history, entry.number
-        if history.runs and (pid := facts.postmaster.pid) is not None:
-            run = history.runs[-1]
-            run.first_postmaster, run.last_postmaster = run.first_postmaster or pid, pid
+        self._note_postmaster(facts.postmaster.pid)
         match entry.message:
             case PostgresStopped():
                 self._stopped_pid = facts.postmaster.pid
@@ -124,7 +122,13 @@ class ServerTracker:
             return
         if server_role(status) == state.get("runs") == state.get("phase"):
             self._accepting_pid = status.postmaster_pid
+            self._note_postmaster(status.postmaster_pid)
             self._process_status(status, when, entry.number)
+
+    def _note_postmaster(self, pid: int | None) -> None:
+        if self.history.runs and pid is not None:
+            run = self.history.runs[-1]
+            run.first_postmaster, run.last_postmaster = run.first_postmaster or pid, pid
 
     def _after_last_start(self, probed: BootTime) -> BootTime:
         """Return the start of a hang, given a last probe that may predate the running primary."""

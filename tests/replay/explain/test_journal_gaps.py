@@ -117,3 +117,12 @@ def test_served_journal_is_stopped_even_if_it_could_not_be_marked(world, tmp_pat
     unpacked = unpack_bundle(tmp_path / "bundle", tmp_path / "unpacked")
     found = Investigation({"pg1": unpacked.target / "0001"})
     assert "JOURNAL_STOPPED" in {one.code for one in found.problems}
+
+
+def test_repeated_gaps_do_not_interrupt_a_running_primary(world, tmp_path):
+    for _ in range(3):
+        with dropping_records(world.recorders[primary_of(world)]):
+            world.run(4)
+    world.run(20)
+    found = investigate(world, tmp_path)
+    assert [one.kind for one in found.incidents if one.outage] == []
