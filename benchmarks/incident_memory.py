@@ -8,7 +8,8 @@ a WAL switch, as with archiving, so that the members compare whole segments. No 
 restarted.
 
 A line shows each daemon's RSS in MiB once the cluster has recovered from an incident. The
-anonymous part is in parentheses, because the kernel can reclaim the rest and so hide growth.
+anonymous part is in parentheses, because the kernel can reclaim the rest and so hide growth. The
+peak since the start follows.
 """
 
 import argparse
@@ -21,6 +22,7 @@ from pathlib import Path
 import psutil
 
 from benchmarks.cluster import HTTP, BenchmarkCluster, Product, wait_for
+from benchmarks.journal_read import peak_memory
 from regnal.cli.sample import RECOMMENDED_SETTINGS
 from tests.servers.dcs_backends import DCS_BACKENDS
 
@@ -56,7 +58,10 @@ def print_memory(members: BenchmarkCluster, label: str) -> None:
     for _, daemon in sorted(members.daemons.items()):
         memory = psutil.Process(daemon.pid).memory_info()
         anonymous = memory.rss - memory.shared
-        columns.append(f"{memory.rss / 2**20:7.1f} ({anonymous / 2**20:.1f})")
+        peak = peak_memory(daemon.pid)
+        columns.append(
+            f"{memory.rss / 2**20:7.1f} ({anonymous / 2**20:.1f}) {peak:.0f}"
+        )
     print(f"{label:14}", *columns, flush=True)
 
 

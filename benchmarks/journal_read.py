@@ -201,11 +201,11 @@ def measure(name: str, directory: Path) -> None:
     print(json.dumps(result))
 
 
-def peak_memory() -> float:
-    """Return this process's peak memory in MiB. getrusage is unsuitable, because
+def peak_memory(pid: int | None = None) -> float:
+    """Return a process's peak memory in MiB. getrusage is unsuitable, because
     ru_maxrss is inherited from the parent.
     """
-    status = Path("/proc/self/status").read_text()
+    status = Path(f"/proc/{pid or 'self'}/status").read_text()
     return int(status.partition("VmHWM:")[2].split()[0]) / 1024
 
 
