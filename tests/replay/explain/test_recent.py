@@ -1,5 +1,6 @@
 """The latest incident of a large journal is found without reading all of it."""
 
+import shutil
 from functools import partial
 
 import pytest
@@ -151,4 +152,5 @@ def test_parsed_records_do_not_grow_with_earlier_incidents(tmp_path, monkeypatch
             one.text for one in complete.events
         ]
         assert quick.advice == complete.advice
+        shutil.rmtree(directory)  # Replaying them after the test would double its time.
     assert counts[1] < 1.5 * counts[0]
