@@ -193,13 +193,16 @@ def test_no_reference_leads_to_a_failed_write(tmp_path, monkeypatch):
     def fail(*_):
         raise OSError(errno.ENOSPC, "full")
 
+    # The long list is indexed sparsely, so a second attempt could find it in the short one.
+    items = [noise(number, 20) for number in range(10_000)]
+    long, short = ",".join(items), ",".join(items[5:100])
     member = Member(tmp_path).open()
     with monkeypatch.context() as patch:
         patch.setattr(segment_file, "write_all", fail)
         with pytest.raises(OSError, match="full"):
-            write(member, noise(0), noise(1), noise(0))
-    write(member, noise(1))
-    assert texts_in(records(tmp_path)) == [noise(0), noise(1), noise(0), noise(1)]
+            write(member, long, short)
+    write(member, long)
+    assert texts_in(records(tmp_path)) == [long, short, long]
 
 
 def test_torn_record_is_stored_again_after_a_crash(tmp_path):
