@@ -89,6 +89,8 @@ def test_damaged_wal_on_the_upstream_is_no_divergence(
     standby.observe_until(lambda status: status.replayed_lsn >= lsn, "replayed")
     standby.do(FollowUpstream(upstream=None, timeout=60.0), UpstreamFollowed)
     sql(primary.options, "INSERT INTO t SELECT generate_series(1, 500)")
+    # From version 17, a WAL sender reads recent pages from memory. This evicts them.
+    sql(primary.options, "SELECT pg_switch_wal()")
     file = primary.options.data_dir / "pg_wal" / name
     intact, page = file.read_bytes(), (end // 8192 - 2) * 8192
     damages = {
