@@ -15,16 +15,16 @@ from regnal.bridges.http import (
     request_parser,
     server,
 )
-from regnal.bridges.schema import types
 from regnal.bridges.webhook import dead_letters
 from regnal.cli.ctl.ui import namespace, reads
 from regnal.configuration import (
     cross_validation,
-    schema_cluster,
+    growth,
     secret_files,
     yaml_loader,
 )
 from regnal.journal import bundle_extract, expansion, pieces, segment_input
+from regnal.journal.options import JournalOptions
 from regnal.operations import rest_client
 from regnal.replay.explain import window
 from regnal.replay.logs import log_events, pasted_text
@@ -116,17 +116,17 @@ def _api_rows() -> list[Row]:
 
 def _configuration_rows() -> list[Row]:
     rejected = "It is rejected."
-    invalid = "It is rejected. If it is in the DCS, its last valid value applies."
+    enlarging = "A change that adds more is rejected."
     return [
         ("A file or the dynamic configuration", _size(yaml_loader.MAX_BYTES), rejected),
         ("Nesting of either", yaml_loader.MAX_DEPTH, rejected),
-        ("Values in either, with aliases expanded", yaml_loader.MAX_VALUES, rejected),
+        ("Values in a file, with aliases expanded", yaml_loader.MAX_VALUES, rejected),
         (
-            "Entries of a section, such as `postgresql.parameters`",
-            types.MAX_ENTRIES,
-            invalid,
+            "Entries of a section in the DCS, such as `postgresql.parameters`",
+            growth.MAX_ENTRIES,
+            enlarging,
         ),
-        ("Entries of `slots`", schema_cluster.MAX_SLOTS, invalid),
+        ("Entries of `slots`, or of a list, in the DCS", growth.MAX_LISTED, enlarging),
         ("`tags`, as JSON", _size(cross_validation.MAXIMUM_TAGS_SIZE), rejected),
         ("A file with a secret", _size(secret_files.MAX_BYTES), rejected),
     ]
@@ -164,6 +164,11 @@ def _reader_rows() -> list[Row]:
     rejected, stops = "It is rejected.", "Reading stops."
     unchecked = f"after the first {_size(expansion.UNCHECKED_SIZE)}"
     return [
+        (
+            "Records that wait for the journal's disk",
+            _size(JournalOptions().buffer_bytes),
+            "New ones are dropped until these are written.",
+        ),
         (
             "A journal record",
             _size(segment_input.MAXIMUM_LINE),

@@ -405,12 +405,6 @@ class Items:
     risk: str = ""
 
 
-MAX_ENTRIES = 2000
-"""Default limit of a section's entries. PostgreSQL has about 400 parameters, and the time
-that each of its processes takes to read them grows with the square of their number.
-"""
-
-
 @frozen
 class Section:
     """A mapping in the schema."""
@@ -423,9 +417,6 @@ class Section:
 
     other_names: OptionType | None = None
     """The kind that validates the keys of `others`, or None to accept any key."""
-
-    max_entries: int = MAX_ENTRIES
-    """A nested section with more entries is invalid as a whole."""
 
     always: bool = False
     """True if the section exists, with its defaults, even if it is not in the

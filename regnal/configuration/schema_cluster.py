@@ -26,8 +26,6 @@ MIN_TTL = 20
 MIN_LOOP_WAIT = 1
 MIN_RETRY_TIMEOUT = 3
 
-MAX_SLOTS = 5000
-
 _SLOT = Section(
     {
         "type": setting("type", Choice(("physical", "logical")), PermanentSlot),
@@ -418,7 +416,6 @@ CLUSTER: dict[str, Node] = {
     ),
     "slots": Section(
         others=_SLOT,
-        max_entries=MAX_SLOTS,
         description=(
             "Permanent replication slots, by name, each with `type` (physical or "
             "logical), `database`, `plugin` and `cluster_type` (primary or standby, to "

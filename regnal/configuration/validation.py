@@ -142,11 +142,6 @@ class _Validator:
                         path, reason, "specify a section", is_critical=is_critical
                     )
                     return _INVALID
-                if len(value) > node.max_entries:
-                    self._add_problem(
-                        path, *describe_excess(node), is_critical=is_critical
-                    )
-                    return _INVALID
                 return self.section(node, value, path, is_critical)
             case Items():
                 return self._items(node, value, path, is_critical)
@@ -216,14 +211,6 @@ class _Validator:
     def _origin_suffix(self, path: OptionPath) -> str:
         origin = self._tree.origin(path)
         return f" ({origin})" if origin else ""
-
-
-def describe_excess(schema: Section) -> tuple[str, str]:
-    """Return the reason and the remedy for a section with too many entries."""
-    return (
-        f"has more than {schema.max_entries} entries",
-        "remove those that are not needed",
-    )
 
 
 def _similar_names(schema: Section, name: str) -> list[str]:

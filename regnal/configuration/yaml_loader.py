@@ -302,26 +302,9 @@ def read_json(text: str, source: str) -> ConfigurationTree:
         raise _parse_error(
             source, "contains an unpaired surrogate", "use valid Unicode characters"
         )
-    if _count_values(data) > MAX_VALUES:
-        raise _parse_error(
-            source, f"has more than {MAX_VALUES} values", "make it smaller"
-        )
     if is_deeper(data, MAX_DEPTH):
         raise _depth_error(source, None)
     return ConfigurationTree(data, {(): Origin(source)})
-
-
-def _count_values(document: Document) -> int:
-    """Return the number of values at all levels. Counting stops beyond `MAX_VALUES`."""
-    values: list[Any] = [document]
-    for value in values:
-        if len(values) > MAX_VALUES:
-            break
-        if isinstance(value, dict):
-            values += value.values()
-        elif isinstance(value, list):
-            values += value
-    return len(values)
 
 
 def is_unicode(text: str) -> bool:

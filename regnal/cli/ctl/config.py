@@ -23,6 +23,7 @@ from regnal.cli.ctl.diff import show_diff
 from regnal.cli.ctl.member_selection import cluster_argument, force_option, group_option
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.table import yaml_text
+from regnal.configuration.growth import growth_problems
 from regnal.configuration.tree import Document
 from regnal.operations.operator import operator_name
 from regnal.operations.settings import dynamic_configuration
@@ -53,6 +54,7 @@ def _reject_new_problems(before: Document, after: Document) -> None:
     existing = {str(one) for one in dynamic_configuration_problems(json.dumps(before))}
     new = [str(one) for one in dynamic_configuration_problems(json.dumps(after))]
     introduced = [problem for problem in new if problem not in existing]
+    introduced += map(str, growth_problems(before, after))
     if introduced:
         raise click.ClickException("\n".join(["nothing was changed", *introduced]))
 

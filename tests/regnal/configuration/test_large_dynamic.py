@@ -1,4 +1,4 @@
-"""A dynamic configuration that is too large is refused, or ignored in part."""
+"""A dynamic configuration that is too large cannot be created, but is applied."""
 
 import difflib
 import json
@@ -6,7 +6,6 @@ import json
 import pytest
 
 from regnal.configuration.dynamic import check_dynamic
-from regnal.configuration.problems import ConfigurationError
 from regnal.runtime.dynamic_validation import dynamic_configuration_error
 from regnal.runtime.dynamic_warnings import dynamic_configuration_warnings
 from tests.regnal.configuration.builders import document, source
@@ -42,7 +41,7 @@ def test_large_real_configuration_is_accepted():
             "dynamic configuration: has more than 2000",
         ),
         (slots(5001), "slots: has more than 5000 entries; remove"),
-        ({"x": [0] * 100_000}, "dynamic configuration: has more than 100000 values; m"),
+        ({"x": [0] * 100_000}, "x: has more than 5000 entries"),
     ],
 )
 def test_too_large_patch_is_refused(patch, error):
@@ -51,7 +50,6 @@ def test_too_large_patch_is_refused(patch, error):
 
 def test_limits_cannot_be_passed_in_steps():
     assert patch_error(parameters(1500), parameters(1500, prefix="b.p"))
-    assert patch_error({"x": [0] * 60_000}, {"y": [0] * 60_000})
 
 
 @pytest.mark.parametrize(
@@ -59,27 +57,21 @@ def test_limits_cannot_be_passed_in_steps():
 )
 def test_too_large_configuration_can_be_changed_and_repaired(patch):
     assert patch_error(parameters(3000), patch) is None
-    assert patch_error({"x": [0] * 100_000}, patch) is None
+    assert patch_error({"x": [0] * 100_000}, patch | {"postgresql": None}) is None
+    assert patch_error({f"k{n}": 1 for n in range(3000)}, {"pause": True}) is None
 
 
-def test_too_large_sections_in_the_dcs_keep_their_values_and_the_rest_applies(tmp_path):
+def test_too_large_configuration_in_the_dcs_is_applied(tmp_path):
+    """Patroni may have written it, and a member that starts has no earlier value."""
     running = source(document(), directory=tmp_path)
     running.load()
-    before = running.with_dynamic(json.dumps(parameters(3) | slots(2)))
+    stored = parameters(2001) | slots(5001) | {"pause": True, "x": [0] * 100_001}
 
-    after = running.with_dynamic(
-        json.dumps(parameters(2001) | slots(5001) | {"ttl": 45})
-    )
+    applied = running.with_dynamic(json.dumps(stored))
 
-    assert after.document["postgresql"] == before.document["postgresql"]
-    assert after.settings.slots == before.settings.slots
-    assert after.settings.ttl == 45
-    assert not after.are_slot_options_known
-
-
-def test_document_with_too_many_values_is_not_validated():
-    with pytest.raises(ConfigurationError, match="more than 100000 values"):
-        check_dynamic(json.dumps({"x": [{"a": 0}] * 50_000}))
+    assert "a.p2000" in applied.document["postgresql"]["parameters"]
+    assert len(applied.settings.slots) == 5001
+    assert applied.settings.paused
 
 
 def test_unknown_options_cost_a_bounded_number_of_warnings_and_searches(monkeypatch):
