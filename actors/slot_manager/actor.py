@@ -17,7 +17,7 @@ from regnal.actors.shared.lease import LEASE_OWNERSHIP_MESSAGES
 from regnal.actors.slot_manager.desired import (
     compute_desired_slots,
     existing_desired_slots,
-    is_ignored,
+    find_ignored,
     is_used_by_citus,
     matches_definition,
 )
@@ -171,10 +171,13 @@ def drop_unknown_slots(manager: SlotManager, now: Instant) -> OptionalResult:
     if not _may_drop(manager) or not manager.has_current_config:
         return None
     desired_names = {desired.name for desired in manager.wishes}
+    assert manager.settings is not None
+    ignored = find_ignored(manager.slots, manager.settings)
     unknown = [
         slot
         for slot in manager.slots
         if slot.name not in desired_names
+        and slot.name not in ignored
         and not slot.active
         and not _is_unmanaged(manager, slot)
     ]
@@ -269,10 +272,9 @@ def _is_lost(slot: SlotView, desired: DesiredSlot) -> bool:
 
 
 def _is_unmanaged(manager: SlotManager, slot: SlotView) -> bool:
-    """Return True if the slot is ignored, or managed by PostgreSQL or Citus (SLOT-10, P-SLOT-15)."""
-    assert manager.settings is not None
+    """Return True if the slot is managed by PostgreSQL or Citus (P-SLOT-15)."""
     assert manager.postgres is not None
-    if is_ignored(slot, manager.settings) or is_used_by_citus(manager, slot):
+    if is_used_by_citus(manager, slot):
         return True
     if not slot.failover or manager.postgres.server_version < VERSION_17:
         return False

@@ -5,6 +5,9 @@ A member has a slot for each member that streams from it. With slot retention
 has a slot for every other member. Unused slots are advanced to their member's LSN.
 """
 
+from collections import defaultdict
+from collections.abc import Iterable
+
 from regnal.actors.shared.divergence import is_usable_source
 from regnal.actors.shared.slot_names import slot_name
 from regnal.actors.shared.upgrade import is_held_back, parse_upgrade
@@ -12,7 +15,7 @@ from regnal.actors.slot_manager.state import AbsentMemberSlot, DesiredSlot, Slot
 from regnal.messages.base import LSN, Instant, MemberName
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.postgres import SlotView
-from regnal.messages.settings import PermanentSlot, Settings
+from regnal.messages.settings import PermanentSlot, Settings, SlotMatcher
 
 
 def compute_desired_slots(
@@ -91,11 +94,17 @@ def is_used_by_citus(manager: SlotManager, slot: SlotView) -> bool:
     )
 
 
-def is_ignored(slot: SlotView, settings: Settings) -> bool:
-    """Return True if PostgreSQL owns the slot or an `ignore_slots` entry matches it (SLOT-10)."""
-    if slot.name in POSTGRES_MANAGED_SLOTS:
-        return True
-    return any(matcher.matches(slot) for matcher in settings.ignore_slots)
+def find_ignored(slots: Iterable[SlotView], settings: Settings) -> set[str]:
+    """Return the slots that PostgreSQL owns or an `ignore_slots` entry matches (SLOT-10)."""
+    by_name: defaultdict[str | None, list[SlotMatcher]] = defaultdict(list)
+    for matcher in settings.ignore_slots:
+        by_name[matcher.name].append(matcher)
+    return {
+        slot.name
+        for slot in slots
+        if slot.name in POSTGRES_MANAGED_SLOTS
+        or any(one.matches(slot) for one in (*by_name[slot.name], *by_name[None]))
+    }
 
 
 def streams_from(

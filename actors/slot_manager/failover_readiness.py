@@ -5,7 +5,7 @@ import re
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.slot_manager.desired import (
     depends_on_archive,
-    is_ignored,
+    find_ignored,
     is_used_by_citus,
     permanent_slots,
 )
@@ -100,7 +100,7 @@ def _evaluate_replica_slots(manager: SlotManager) -> tuple[SlotReadiness, ...]:
 def _evaluate_leader_slots(manager: SlotManager) -> tuple[SlotReadiness, ...]:
     """Return the leader's unmanaged logical slots, which a failover would lose."""
     assert manager.settings is not None
-    settings = manager.settings
+    ignored = find_ignored(manager.slots, manager.settings)
     permanent = {slot.name for slot in permanent_slots(manager)}
     declared = set(manager.declared)
     return tuple(
@@ -109,7 +109,7 @@ def _evaluate_leader_slots(manager: SlotManager) -> tuple[SlotReadiness, ...]:
         if slot.type == "logical"
         and slot.name not in permanent
         and not slot.failover
-        and not is_ignored(slot, settings)
+        and slot.name not in ignored
         and not is_used_by_citus(manager, slot)
     )
 

@@ -8,7 +8,7 @@ server.
 
 import re
 
-from regnal.actors.slot_manager.desired import is_ignored, permanent_slots
+from regnal.actors.slot_manager.desired import find_ignored, permanent_slots
 from regnal.actors.slot_manager.state import SlotManager
 from regnal.messages.base import LSN, Bytes
 from regnal.messages.cluster import ClusterView, LeaderStatus
@@ -159,15 +159,12 @@ def record_existing_slots(manager: SlotManager, status: PostgresStatus) -> SlotM
         return replace(manager, stopped_as_primary=not control.was_standby)
     logical = [slot for slot in status.slots if slot.type == "logical"]
     is_from_primary = status.is_primary or manager.stopped_as_primary
-    declared, primary_slots = set(manager.declared), set(manager.primary_slots)
+    declared = set(manager.declared) - _find_handed_over(manager, logical)
+    primary_slots = set(manager.primary_slots)
     return replace(
         manager,
         stopped_as_primary=False,
-        declared=tuple(
-            slot.name
-            for slot in logical
-            if slot.name in declared and not _is_handed_over(manager, slot)
-        ),
+        declared=tuple(slot.name for slot in logical if slot.name in declared),
         primary_slots=tuple(
             slot.name
             for slot in logical
@@ -176,17 +173,15 @@ def record_existing_slots(manager: SlotManager, status: PostgresStatus) -> SlotM
     )
 
 
-def _is_handed_over(manager: SlotManager, slot: SlotView) -> bool:
-    """Return True if `ignore_slots` names the slot, whose consumer then manages it.
+def _find_handed_over(manager: SlotManager, slots: list[SlotView]) -> set[str]:
+    """Return the slots that `ignore_slots` names, whose consumers then manage them.
 
     An empty entry, which also stands in for invalid options, names no slot.
     """
     settings = manager.settings
-    return (
-        settings is not None
-        and SlotMatcher() not in settings.ignore_slots
-        and is_ignored(slot, settings)
-    )
+    if settings is None or SlotMatcher() in settings.ignore_slots:
+        return set()
+    return find_ignored(slots, settings)
 
 
 def _union(known: tuple[str, ...], names: set[str]) -> tuple[str, ...]:

@@ -20,7 +20,7 @@ from regnal.messages.base import Message, Value
 from regnal.messages.cluster import ClusterObserved, HistoryLine, SlotPosition
 from regnal.messages.envelope import Envelope
 from regnal.messages.postgres import PostgresObserved
-from regnal.messages.settings import ConfigurationApplied, PermanentSlot
+from regnal.messages.settings import ConfigurationApplied, PermanentSlot, SlotMatcher
 from regnal.replay.simulation.world import SimulatedCluster
 from tests.actors.builders import slot, tags
 from tests.actors.work import Work, measured
@@ -116,6 +116,17 @@ def with_slots(message: Message, factor: int) -> Message:
     return message
 
 
+def with_ignored_slots(message: Message, factor: int) -> Message:
+    names = [f"slot_{number:03}" for number in range(10 * factor)]
+    match message:
+        case ConfigurationApplied(settings=settings):
+            ignored = tuple(SlotMatcher(name=name) for name in names)
+            return changed(message, settings=changed(settings, ignore_slots=ignored))
+        case PostgresObserved():
+            return with_slots(message, factor)
+    return message
+
+
 def with_history(message: Message, factor: int) -> Message:
     """Put earlier timelines before those of the simulation."""
     count = 10 * factor
@@ -168,7 +179,8 @@ def measure(recording: Recording, enlarge: Enlargement, factor: int) -> dict[str
 
 @pytest.mark.slow_cases
 @pytest.mark.parametrize(
-    "enlarge", [with_members, with_slots, with_history, with_configuration]
+    "enlarge",
+    [with_members, with_slots, with_ignored_slots, with_history, with_configuration],
 )
 def test_work_of_every_actor_grows_linearly(
     recording: Recording, enlarge: Enlargement

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from regnal.actors.slot_manager.desired import is_ignored
+from regnal.actors.slot_manager.desired import find_ignored
 from tests.actors.builders import slot
 from tests.regnal.configuration.builders import document, source
 
@@ -29,7 +29,7 @@ def test_an_invalid_slot_option_protects_every_slot(
     configuration = source(document(), directory=tmp_path)
     configuration.load()
     effective = configuration.with_dynamic(invalid)
-    assert is_ignored(CDC, effective.settings_to_apply)
+    assert find_ignored([CDC], effective.settings_to_apply)
     assert any("slots are not dropped" in warning for warning in effective.warnings)
 
 
@@ -37,8 +37,8 @@ def test_every_slot_is_protected_until_the_dynamic_configuration_is_known(
     tmp_path: Path,
 ) -> None:
     configuration = source(document(), directory=tmp_path)
-    assert is_ignored(CDC, configuration.load().settings_to_apply)
+    assert find_ignored([CDC], configuration.load().settings_to_apply)
     unrelated_mistake = '{"loop_wait": "many", "postgresql": {"use_pg_rewind": 7}}'
-    assert not is_ignored(
-        CDC, configuration.with_dynamic(unrelated_mistake).settings_to_apply
+    assert not find_ignored(
+        [CDC], configuration.with_dynamic(unrelated_mistake).settings_to_apply
     )
