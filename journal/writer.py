@@ -360,10 +360,14 @@ class JournalWriter:
     def _enqueue_entry(
         self, entry: JournalEntry, hlc: HybridTime, ticket: WriteTicket | None
     ) -> WriteTicket:
-        """Queue the entry. If the buffer is full, drop it and count the loss."""
+        """Queue the entry. If the buffer is full, drop it and count the loss.
+
+        Entries are then dropped until it is empty, because each gap costs a snapshot.
+        """
         size = entry_size(entry)
         with self._lock:
-            if self._buffered + size > self._options.buffer_bytes:
+            is_draining = self._dropped.count and self._buffered
+            if is_draining or self._buffered + size > self._options.buffer_bytes:
                 self._dropped.add(entry, hlc)
                 return LOST_TICKET
             if self._dropped.count:

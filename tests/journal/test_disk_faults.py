@@ -139,14 +139,18 @@ def test_buffer_overflow_writes_gap_and_snapshot(
                 lost += kept is Durability.LOST
                 lost += member.dispatch(received) is Durability.LOST
             assert lost > 0
+            for _ in range(20):  # These might still fit.
+                kept, received = member.emit(LONG.model_copy(update={"error": ""}))
+                assert kept is Durability.LOST
+                lost += 1 + (member.dispatch(received) is Durability.LOST)
             ballast.unlink()
             wait_for("the gap to be noted", lambda: lost_in(directory) == lost)
             assert timed_durable_step(member)[0] is Durability.ON_DISK
             assert all_messages_are_written(member, directory)
         found = records(directory)
-        gaps = [r for r in found if r.kind == "gap"]
-        assert gaps[0].fields["first"] <= gaps[0].fields["last"]
-        after = found[found.index(gaps[-1]) :]
+        (gap,) = (r for r in found if r.kind == "gap")
+        assert gap.fields["first"] <= gap.fields["last"]
+        after = found[found.index(gap) :]
         assert kinds(after)[:4] == ["gap", "seal", "start", "snapshot"]
         verdict = verify(directory)
         assert verdict.is_intact

@@ -352,7 +352,13 @@ def _report_lines(check: JournalCheck, *, is_alone: bool) -> Iterator[str]:
     for expired in result.expired:
         yield f"  expired  {expired.first} to {expired.last}"
     for damage in result.damages:
-        yield f"  {damage.what:<11}{damage}"
+        if damage.what != "dependent":
+            yield f"  {damage.what:<11}{damage}"
+    if dependent := [one.first for one in result.damages if one.what == "dependent"]:
+        yield (
+            f"  dependent  {len(dependent)} of the records from {dependent[0]} to "
+            f"{dependent[-1]} cannot be read: they repeat text that is not available"
+        )
     confirmed = [
         check.attestations[head]
         for head in result.confirmed
