@@ -180,6 +180,9 @@ def _apply_snapshot(
     keep_config = view.config is None or watcher.doubts_dcs
     resting = watcher.resting
     has_new_sync = before is not None and before.sync != view.sync
+    has_new_config = (
+        before is not None and before.config_revision != view.config_revision
+    )
     if watcher.standing == "rolled_back" and has_new_sync:
         # Another member has written back an older record than this one has.
         resting = tuple(key for key in resting if key not in ("config", "sync"))
@@ -187,7 +190,8 @@ def _apply_snapshot(
         watcher,
         resting=resting,
         config=watcher.config if keep_config else view.config,
-        wrote_config=watcher.wrote_config and not has_new_sync,
+        is_config_rewritten=(watcher.is_config_rewritten or has_new_config)
+        and not has_new_sync,
         history=watcher.history if keep_history else view.history,
         history_due=history_due,
         failsafe=failsafe,
@@ -201,11 +205,13 @@ def _apply_write_result(watcher: DcsWatcher, key: str, *, written: bool) -> DcsW
     resting = (*watcher.resting, key)
     if not written:
         return replace(watcher, asked=remaining, resting=resting)
+    if key == "config":  # A record that is being written back must now announce it.
+        resting = tuple(one for one in resting if one != "sync")
     return replace(
         watcher,
         asked=remaining,
         resting=watcher.resting if key == "failsafe" else resting,
-        wrote_config=watcher.wrote_config or key == "config",
+        is_config_rewritten=watcher.is_config_rewritten or key == "config",
         history_due=watcher.history_due
         and (key != "history" or watcher.history_asked != watcher.history),
         failsafe=watcher.failsafe_asked if key == "failsafe" else watcher.failsafe,

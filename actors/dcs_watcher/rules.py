@@ -195,7 +195,9 @@ def write_the_term_back(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     deadline = now + settings.retry_timeout
     command: WriteConfig | WriteSync
     has_record = view.term is not None and view.term.descends_from(past.term)
-    is_restored = has_record and watcher.wrote_config and watcher.config == view.config
+    is_restored = (
+        has_record and watcher.is_config_rewritten and watcher.config == view.config
+    )
     is_proven = not watcher.dcs_memory.is_disputed
     lacks_config = is_proven and watcher.config is not None and not is_restored
     if lacks_config and has_record:

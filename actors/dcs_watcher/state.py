@@ -104,8 +104,8 @@ class DcsWatcher(MemberStatus):
     none.
     """
 
-    wrote_config: bool = False
-    """True if this member has written `config` since the `sync` key last changed."""
+    is_config_rewritten: bool = False
+    """True if `config` is known to have been written since the `sync` key last changed."""
 
     lacks_config: bool = False
     """True if this member was the leader and `config` was missing at the last cycle."""
