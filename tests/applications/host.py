@@ -208,7 +208,9 @@ class ApplicationHost:
                 env=os.environ if user else self._environment,
             )
         self._cleanup.callback(process.wait)
-        self._cleanup.callback(process.terminate)
+        # From version 1.23, PgBouncer takes SIGTERM as a request to wait for its clients.
+        is_pgbouncer = Path(command[0]).name == "pgbouncer"
+        self._cleanup.callback(process.kill if is_pgbouncer else process.terminate)
         return process
 
 
