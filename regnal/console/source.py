@@ -76,13 +76,16 @@ class ClusterConsole:
         *,
         write_blocker: Callable[[], str | None] = lambda: None,
         read_dcs: Callable[[], object] | None = None,
+        is_outdated: Callable[[], bool] = lambda: False,
     ) -> None:
         """`facts` must be fast and thread-safe. Only its settings, lease, phase, DCS snapshot
         and DCS reachability are used. `write_blocker` gives `Observations.dcs_write_blocker`.
         `read_dcs` raises DCSUnavailable if it fails, and is called only by `details`.
+        `is_outdated` gives `MemberReports.is_outdated`.
         """
         self._probe = DCSProbe(read_dcs, clock) if read_dcs else None
         self._write_blocker = write_blocker
+        self._is_outdated = is_outdated
         self._facts = facts
         self._fetch = fetch
         self._clock = clock
@@ -195,7 +198,9 @@ class ClusterConsole:
     def _reports(self) -> MemberReports | None:
         """Return the responses to the last survey, or None if there are no recent ones."""
         survey = self._recent_survey()
-        return survey and MemberReports(survey.peers, survey.troubles)
+        return survey and MemberReports(
+            survey.peers, survey.troubles, self._is_outdated()
+        )
 
     def _recent_survey(self) -> Survey | None:
         asked_at, survey = self._finished

@@ -20,6 +20,9 @@ class MemberReports(NamedTuple):
     troubles: Mapping[MemberName, str]
     """The problem of each member that reports one."""
 
+    is_outdated: bool = False
+    """True if that snapshot was old when the DCS failed, so its members and settings may differ."""
+
     @property
     def primaries(self) -> list[PeerStatus]:
         return [one for one in self.peers if one.role in ("primary", "promoted")]
@@ -43,7 +46,7 @@ def judge_without_dcs(
     if settings is not None and reports is not None:
         if known := _describe_writes(settings, reports):
             text = f"the DCS cannot be reached from here, and there is no failover without it; {known}"
-        if settings.failsafe_mode and reports.primaries:
+        if reports.primaries and (settings.failsafe_mode or reports.is_outdated):
             remedy = "check the DCS servers and the network, and stop no member until the DCS is back"
     finding = Finding(DCS_UNREACHABLE, "critical", CLUSTER, text, remedy)
     return Verdict((finding,), {}, (), None, None)
@@ -56,7 +59,9 @@ def _describe_writes(settings: Settings, reports: MemberReports) -> str | None:
         return None
     if not reports.primaries:
         return (
-            None if silent else "no known member is a primary, so writes have stopped"
+            None
+            if silent or reports.is_outdated
+            else "no known member is a primary, so writes have stopped"
         )
     if len(reports.primaries) > 1:
         names = ", ".join(one.name for one in reports.primaries)
@@ -66,7 +71,7 @@ def _describe_writes(settings: Settings, reports: MemberReports) -> str | None:
         problem = reports.troubles.get(primary.name, f"its state is {primary.state}")
         return f"{primary.name} is the primary, but writes may fail: {problem}"
     accepts = f"{primary.name} accepts writes"
-    if settings.paused:
+    if settings.paused or reports.is_outdated:
         return accepts
     if not settings.failsafe_mode:
         return f"{accepts}, but stops within {settings.ttl:g} s of losing the DCS (failsafe_mode is off)"

@@ -1,19 +1,19 @@
 """Provide the documents of one cluster's console from the last snapshot of its keys."""
 
 import json
-from collections.abc import Callable
 from typing import Any
 
 from regnal.actors.facts import Facts
 from regnal.actors.rest.cluster import cluster_document, without_leader
 from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.http.get_handlers import OVERVIEW_INCIDENTS
+from regnal.cli.ctl.ui.reads import SharedRead
 from regnal.configuration.problems import ConfigurationError
 from regnal.console.cluster_settings import cluster_settings
 from regnal.console.incident_lists import ServedIncident
 from regnal.console.source import ClusterConsole
 from regnal.console.survey import Fetch
-from regnal.messages.base import Instant
+from regnal.messages.base import Instant, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
 from regnal.messages.identity import cluster_name
@@ -21,6 +21,8 @@ from regnal.operations.session import is_absent
 
 READER = "regnalctl"
 """The name under which the pages show this program."""
+
+MAX_AGE: Seconds = 10.0
 
 
 class ClusterMonitor:
@@ -31,13 +33,12 @@ class ClusterMonitor:
         scope: str,
         group: int | None,
         fetch: Fetch,
-        is_overdue: Callable[[], bool],
+        read: SharedRead,
     ) -> None:
-        """`is_overdue` returns True while the DCS leaves a read unanswered."""
         self.scope = scope
         self.group = group
         self.name = cluster_name(scope, group)
-        self._is_overdue = is_overdue
+        self._read = read
         self._facts = Facts(member="")
         self._write_blocker: str | None = None
         self.console = ClusterConsole(
@@ -45,15 +46,19 @@ class ClusterMonitor:
             fetch,
             boottime,
             write_blocker=lambda: self._write_blocker,
+            is_outdated=lambda: read.is_outdated,
         )
         self._read_at: Instant | None = None
         self._error: str | None = None
 
     @property
     def facts(self) -> Facts:
-        """The last snapshot. The DCS counts as unreachable while a read is overdue."""
-        facts = self._facts
-        is_late = self._is_overdue()
+        """The last snapshot. The DCS counts as unreachable while a read is overdue, or has
+        yet to replace an old snapshot.
+        """
+        facts, read = self._facts, self._read
+        is_old = self._read_at is not None and boottime() > self._read_at + MAX_AGE
+        is_late = read.is_overdue or (read.is_pending and is_old)
         return replace(facts, store_lost_at=boottime()) if is_late else facts
 
     @property

@@ -14,6 +14,9 @@ MAX_PARALLEL_READS = 16
 BRIEF_WAIT: Seconds = 0.5
 """The time for which a request waits for a read if the previous result is recent."""
 
+MAX_PAUSE: Seconds = 60.0
+"""The time without a request after which the members and settings may have changed unseen."""
+
 
 class ReadPool:
     """The threads that all reads share. There are none before the first read."""
@@ -49,17 +52,23 @@ class SharedRead:
         """The start of the wait for the DCS, or None while the read is queued."""
 
         self._finished_at: Instant = -inf
+        self.is_outdated = False
+        """True if the DCS has not responded since a pause in the requests."""
+
+    @property
+    def is_pending(self) -> bool:
+        return self._result is not None and not self._result.done()
 
     @property
     def is_overdue(self) -> bool:
-        is_pending = self._result is not None and not self._result.done()
-        return is_pending and boottime() >= self._waiting_since() + PATIENCE
+        return self.is_pending and boottime() >= self._waiting_since() + PATIENCE
 
     async def refresh(self) -> None:
         """Return when the stored result is recent, or else the read is overdue."""
         now, result = boottime(), self._result
         is_due = now >= self._requested_at + self._interval
         if result is None or (result.done() and is_due):
+            self.is_outdated |= now >= self._finished_at + MAX_PAUSE
             self._requested_at, self._awaited_since = now, None
             result = self._result = self._pool.submit(self._run)
         while not result.done() and not self.is_overdue:
@@ -76,7 +85,7 @@ class SharedRead:
         has_responded = self._read()
         self._finished_at = boottime()
         if has_responded:
-            self._pool.answered_at = self._finished_at
+            self._pool.answered_at, self.is_outdated = self._finished_at, False
 
 
 def _new_executor() -> ThreadPoolExecutor:

@@ -53,6 +53,4 @@ class ScopeReader:
         self.monitors = monitors
 
     def _new_monitor(self, group: int | None) -> ClusterMonitor:
-        return ClusterMonitor(
-            self.scope, group, self._fetch, lambda: self.read.is_overdue
-        )
+        return ClusterMonitor(self.scope, group, self._fetch, self.read)

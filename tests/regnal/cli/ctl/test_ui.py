@@ -433,3 +433,22 @@ def test_first_response_after_a_pause_is_current_or_unknown(
         responds,
         ["n2"] if responds else [],
     )
+
+
+@pytest.mark.parametrize("is_known_primary", [True, False])
+def test_old_keys_show_neither_all_members_nor_the_settings(
+    tmp_path, monkeypatch, is_known_primary
+):
+    """The page is opened for the first time in an hour, during an outage of the DCS."""
+    with running(tmp_path) as console:
+        if not is_known_primary:
+            console.members["n1"].responses |= status("replica", received_location=LSN)
+        monkeypatch.setattr(
+            "regnal.cli.ctl.ui.reads.boottime", lambda: boottime() + 3600
+        )
+        console.stores["demo"].broken = DCSUnavailable("timed out")
+        wait_for("the outage", lambda: not console.overview("demo")["store_answers"])
+        console.request("GET", "/clusters/demo/forecast")
+        (finding,) = console.overview("demo")["verdict"]["findings"]
+    ending = "n1 accepts writes" if is_known_primary else "cluster is unknown"
+    assert finding["text"].endswith(ending)
