@@ -79,6 +79,7 @@ def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecuredEnsembl
     properties = (
         f"-Djava.security.auth.login.config={logins}",
         f"-Dzookeeper.authProvider.1={AUTH}.SASLAuthenticationProvider",
+        "-Dzookeeper.fips-mode=false",  # which otherwise forbids DIGEST-MD5
         f"-Xbootclasspath/a:{NETTY}",
         "-Dzookeeper.serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory",
     )
