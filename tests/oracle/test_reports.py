@@ -34,8 +34,8 @@ def test_reports_are_true(seed):
 
 
 def as_case(line):
-    """A run that still has errors guards no fix, so it is left to the release suite."""
-    marks = [pytest.mark.slow] if " | " in line else []
+    """The release suite has the older runs, and those that still have errors and so guard no fix."""
+    marks = [pytest.mark.slow] if " | " in line or line not in ONCE_FAILED[-40:] else []
     return pytest.param(line, marks=marks, id=line.split()[0])
 
 

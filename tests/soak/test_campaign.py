@@ -30,14 +30,19 @@ def commands_in(file):
     return [line for line in file.read_text().splitlines() if line and line[0] != "#"]
 
 
+ONCE_FAILED = commands_in(ROOT / FAILED)
+
+
 def as_case(line):
+    """The release suite has the older runs."""
     command = line.removeprefix("open: ")
     is_open = pytest.mark.xfail(line != command, reason="open", raises=AssertionError)
     seed = command.partition("--seed ")[2].split()[0]
-    return pytest.param(command, marks=is_open, id=seed)
+    is_old = [pytest.mark.slow] if line not in ONCE_FAILED[-40:] else []
+    return pytest.param(command, marks=[is_open, *is_old], id=seed)
 
 
-@pytest.mark.parametrize("command", list(map(as_case, commands_in(ROOT / FAILED))))
+@pytest.mark.parametrize("command", list(map(as_case, ONCE_FAILED)))
 def test_run_that_once_failed_passes(command):
     result = simulate(run_of(command))
     assert not result.has_failed, result.reason

@@ -107,7 +107,10 @@ def test_unfinished_bodies_are_bounded_and_do_not_block_other_requests(
             responses.register(client, select.POLLIN)
         wait_for("the rejections", lambda: len(responses.poll(0)) >= 26)
         assert allocated() - before < 8 * MAXIMUM_BYTES
-        assert clients[0].recv(12) == b"HTTP/1.1 503"
+        # Which ones remain depends on when each was admitted.
+        ready = dict(responses.poll(0))
+        rejected = [one for one in clients if one.fileno() in ready]
+        assert {one.recv(12) for one in rejected} == {b"HTTP/1.1 503"}
         # A request displaces admitted ones only after it has been admitted itself.
         member = stack.enter_context(send(api, LARGE_POST))
         assert api.status("/patroni") == 200

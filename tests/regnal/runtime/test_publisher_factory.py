@@ -143,7 +143,7 @@ def test_no_event_is_lost_and_none_is_invented(tmp_path: Path) -> None:
         assert list(dict.fromkeys(received_ids)) == [
             event.id for event in journaled[name]
         ]
-        lines = [r.line.rstrip(b"\n") for r in records(directories[name])]
+        lines = [r.stored_line.rstrip(b"\n") for r in records(directories[name])]
         subject = journal_subject("demo", name)
         published = [one.payload for one in journals if one.subject == subject]
         numbers = {json.loads(line)["n"]: line for line in published}
