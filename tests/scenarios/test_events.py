@@ -163,7 +163,7 @@ def test_nothing_is_lost_while_everything_is_killed(
 def assert_journals_published(cluster: ScenarioCluster, server: NatsServer) -> None:
     """Assert that NATS has every journal line and yields the same explanation."""
     for member in cluster.members:
-        lines = {r.n: r.line.rstrip(b"\n") for r in records(member)}
+        lines = {r.n: r.stored_line.rstrip(b"\n") for r in records(member)}
 
         def copy(member: DemoMember = member) -> dict[int, bytes]:
             subject = journal_subject(SCOPE, member.name)
