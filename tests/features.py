@@ -60,11 +60,8 @@ PAGES_BY_TEST = {
         "test_ctl_presents_its_client_certificate[required]": "start"
     },
     "contract/test_tools.py": {"test_haproxy_follows_the_roles": "start"},
-    "scenarios/test_disaster_recovery.py": {
-        "test_cluster_is_recovered_with_an_empty_dcs[barman]": ("restore backups"),
-    },
     "scenarios/test_restores.py": {
-        "test_a_dropped_table_is_back_on_all_members[pgbackrest-True]": ("backups"),
+        "test_a_dropped_table_is_back_on_all_members[pgbackrest-True]": "restore backups",
     },
     "scenarios/test_slots.py": {
         "test_a_consumer_misses_nothing_through_two_switchovers": "logical-slots",
