@@ -7,7 +7,6 @@ whose hash was wrong keeps a wrong hash: the copy never hides damage.
 import gzip
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 
 from pydantic_core import from_json
@@ -19,10 +18,10 @@ from regnal.journal.pieces import PieceReader, join_lines
 from regnal.journal.reader import JournalWindow
 from regnal.journal.restores import copy_steps
 from regnal.journal.segment_input import (
-    MAXIMUM_LINE,
     READ_ERRORS,
     open_regular_file,
     open_segment,
+    read_lines,
     select_segments,
 )
 
@@ -60,12 +59,12 @@ def _lines(segment: Segment) -> Iterator[bytes]:
     missing records.
     """
     with suppress(*READ_ERRORS), open_segment(segment) as file:
-        yield from iter(partial(file.readline, MAXIMUM_LINE), b"")
+        yield from read_lines(file)
 
 
 def _held_lines(directory: Path) -> Iterator[bytes]:
     with suppress(OSError), open_regular_file(directory / COALESCE_FILE) as file:
-        yield from iter(partial(file.readline, MAXIMUM_LINE), b"")
+        yield from read_lines(file)
 
 
 class _ChainRewriter:

@@ -7,7 +7,6 @@ is not verified.
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -17,11 +16,11 @@ from regnal.journal.hlc import Incarnation
 from regnal.journal.paths import Segment, list_segments
 from regnal.journal.pieces import join_lines
 from regnal.journal.segment_input import (
-    MAXIMUM_LINE,
     READ_ERRORS,
     WALL_TIME_LENGTH,
     first_record,
     open_segment,
+    read_lines,
     select_segments,
 )
 from regnal.messages.base import MemberName
@@ -203,7 +202,7 @@ def _lines(segment: Segment) -> Iterator[bytes]:
     """Yield the segment's lines up to the first read error."""
     try:
         with open_segment(segment) as file:
-            yield from join_lines(iter(partial(file.readline, MAXIMUM_LINE), b""))
+            yield from join_lines(read_lines(file))
     except READ_ERRORS:
         return
 

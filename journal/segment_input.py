@@ -9,7 +9,8 @@ import gzip
 import io
 import stat
 import zlib
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import zip_longest
 from pathlib import Path
 from typing import Any, BinaryIO, cast
@@ -51,6 +52,11 @@ def open_segment(segment: Segment, buffer: Bytes = _BUFFER) -> BinaryIO:
         return _open_compressed(
             segment.path.with_name(f"{segment.path.name}.gz"), buffer
         )
+
+
+def read_lines(file: BinaryIO | io.BufferedIOBase) -> Iterator[bytes]:
+    """Return the lines, not verified. One that exceeds `MAXIMUM_LINE` comes in parts."""
+    return iter(partial(file.readline, MAXIMUM_LINE), b"")
 
 
 def open_regular_file(path: Path) -> io.BufferedReader[Any]:

@@ -11,7 +11,6 @@ import re
 import zlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO
 
@@ -33,7 +32,7 @@ from regnal.journal.hlc import Incarnation, parse_hlc
 from regnal.journal.paths import Segment, list_segments
 from regnal.journal.pieces import join_lines
 from regnal.journal.reader import JournalRecord
-from regnal.journal.segment_input import MAXIMUM_LINE
+from regnal.journal.segment_input import read_lines
 from regnal.messages.base import Bytes, Instant, Message, Seconds, kind_of
 from regnal.messages.frozen import frozen
 from regnal.messages.incidents import Incident, IncidentsRecalled, OwnTerm
@@ -402,7 +401,7 @@ def _lines(segment: Segment) -> Iterator[bytes]:
     be read.
     """
     with _open(segment) as file:
-        yield from join_lines(iter(partial(file.readline, MAXIMUM_LINE), b""))
+        yield from join_lines(read_lines(file))
 
 
 def _open(segment: Segment) -> BinaryIO | gzip.GzipFile:

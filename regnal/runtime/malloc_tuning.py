@@ -13,7 +13,7 @@ _M_ARENA_MAX = -8
 """Parameters of mallopt(3), from glibc's malloc.h."""
 
 _LARGE_BLOCK: Bytes = 256 * 1024
-"""Size from which a block has its own mapping. The buffer of an open file must be smaller."""
+"""Size from which a block has its own mapping. A file's default buffer must be smaller."""
 
 
 def tune_malloc() -> None:

@@ -100,8 +100,12 @@ def with_members(message: Message, factor: int) -> Message:
     return message
 
 
+def slot_names(factor: int) -> list[str]:
+    return [f"slot_{number:03}" for number in range(10 * factor)]
+
+
 def with_slots(message: Message, factor: int) -> Message:
-    names = [f"slot_{number:03}" for number in range(10 * factor)]
+    names = slot_names(factor)
     match message:
         case ConfigurationApplied(settings=settings):
             permanent = tuple(PermanentSlot(name=name) for name in names)
@@ -117,7 +121,7 @@ def with_slots(message: Message, factor: int) -> Message:
 
 
 def with_ignored_slots(message: Message, factor: int) -> Message:
-    names = [f"slot_{number:03}" for number in range(10 * factor)]
+    names = slot_names(factor)
     match message:
         case ConfigurationApplied(settings=settings):
             ignored = tuple(SlotMatcher(name=name) for name in names)
