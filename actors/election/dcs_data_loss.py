@@ -161,8 +161,19 @@ def _may_be_ahead(state: Informed, peer: PeerStatus) -> bool:
             peer.name
         )
         return is_starting or peer.role != "uninitialized"
-    is_ahead = (timeline, peer.position) > (own_timeline, own.position or 0)
+    position = peer.position
+    if peer.replayed_lsn is not None and _has_led_last(state, peer):
+        position = peer.replayed_lsn  # a crash can have interrupted its last record
+    is_ahead = (timeline, position) > (own_timeline, own.position or 0)
     return is_ahead or peer.end == "unknown"
+
+
+def _has_led_last(state: Informed, peer: PeerStatus) -> bool:
+    """Return True if this member was promoted in the latest term that `peer` knows of."""
+    own = state.term
+    if own is None or peer.term is None or not own.descends_from(peer.term):
+        return False
+    return own.holder == state.member and own.timeline == state.own_timeline
 
 
 @logged_as("not bootstrapping a new cluster because {reason}")

@@ -119,6 +119,9 @@ class SimulatedPostgres:
     received LSN.
     """
 
+    torn_bytes: int = 0
+    """The received part of a record that the primary never completed."""
+
     restart_count: int = 0
     """A counter that increases with every start, exit and backend crash."""
 
@@ -228,7 +231,7 @@ class SimulatedPostgres:
 
     @property
     def received_lsn(self) -> LSN | None:
-        return self.lsn if self.has_received else None
+        return self.lsn + self.torn_bytes if self.has_received else None
 
     @property
     def is_wal_end_read(self) -> bool:
@@ -335,7 +338,7 @@ class SimulatedPostgres:
         """Receive the WAL that `other` has and this server lacks, in whole records of `at_most`
         bytes in all. The caller ensures that the two have not diverged.
         """
-        self.has_received = True
+        self.has_received, self.torn_bytes = True, 0
         for record in other.wal[len(self.wal) :]:
             if (at_most := at_most - record.size) < 0:
                 break

@@ -68,7 +68,19 @@ def beside_later_timeline(
     return replace(state, foreign=foreign)
 
 
+def after_own_term(*, timeline: int = 1, **reported) -> Election:
+    """Return the state in which pg1 has claimed last, and pg3 has received one more byte."""
+    own = term("pg1", timeline=timeline)
+    other = peer("pg3", position=901, **{"replayed_lsn": 900, "term": own, **reported})
+    key = SyncState(leader="pg1", standbys=(), quorum=0, revision=1, term=own)
+    state = listed_alone(LATER, other)
+    return replace(state, cluster=state.cluster.model_copy(update={"sync": key}))
+
+
 POSSIBLY_AHEAD = {
+    "has replayed more than the last leader has": after_own_term(replayed_lsn=901),
+    "has received more, and the claim led to no promotion": after_own_term(timeline=2),
+    "has received more in another term": after_own_term(term=term("pg2")),
     "is on a later timeline, and this daemon never saw the leader": (
         beside_later_timeline(streamed_under=None)
     ),
@@ -96,6 +108,7 @@ POSSIBLY_AHEAD = {
     ),
 }
 NOT_AHEAD = {
+    "has only a part of the last leader's next record": after_own_term(),
     "was promoted outside the cluster": beside_later_timeline(),
     "is level": listed_alone(LATER, peer("pg3")),
     "has diverged": listed_alone(LATER, peer("pg3", position=901, diverged=True)),

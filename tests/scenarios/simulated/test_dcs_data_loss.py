@@ -12,6 +12,7 @@ from regnal.replay.simulation.limits import LimitReached
 from regnal.replay.simulation.network import DCS_ENDPOINT
 from regnal.replay.simulation.run import RunSpec, simulate
 from regnal.replay.simulation.world import SimulatedCluster
+from tests.examples import slow_after
 from tests.scenarios.simulated.builders import (
     assert_stable,
     others,
@@ -221,6 +222,28 @@ def test_stale_leader_key_in_restored_dcs_is_not_trusted(
     assert_stable(world)
     assert primary_of(world) != old
     assert world.has_all_acknowledged(primary_of(world))
+
+
+@pytest.mark.parametrize("mode", slow_after(["quorum", "on"], 1))
+def test_last_leader_does_not_wait_for_a_standby_with_a_torn_record(mode):
+    """The DCS goes back before the new leader has listed a synchronous standby."""
+    world = running(synchronous_mode=mode, use_pg_rewind=True)
+    old, backup = primary_of(world), world.dcs.keys
+    world.kill_host(old)
+    wait_for_another_primary(world, old, within=40)
+    world.clients.is_writing = False
+    new = primary_of(world)
+    (standby,) = (world.postgres[name] for name in others(world, old, new))
+    world.partition(new, DCS_ENDPOINT)
+    run_until(world, lambda: standby.streaming and standby.timeline == 2, 5, "a stream")
+    assert not world.dcs.keys.sync.standbys
+    restart_dcs_with(world, backup, after=1)
+    run_until(world, lambda: not world.primaries, 10, "a demotion")
+    standby.torn_bytes = 10
+    world.start(old)
+    world.run(90)
+    assert_stable(world)
+    assert primary_of(world) == new
 
 
 @pytest.mark.slow
