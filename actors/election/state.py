@@ -596,9 +596,13 @@ class Election(Facts):
 
     @property
     def _leader_was_a_standby(self) -> bool:
-        """Return True if the last leader reported the role `replica` in the last probe."""
+        """Return True if the last leader reported the role `replica` in the last probe.
+
+        A restored leader key can name another member than the term record.
+        """
+        leaders = (self.last_leader, self.term and self.term.holder)
         return any(
-            peer.name == self.last_leader and peer.answered and peer.role == "replica"
+            peer.name in leaders and peer.answered and peer.role == "replica"
             for peer in self.race.peers
         )
 

@@ -32,7 +32,14 @@ from regnal.messages.operations import BecomePrimary
 from regnal.messages.postgres import ObservePostgres, ReplicationEnded
 from regnal.messages.probes import PeersProbed, PeerStatus, ProbePeers
 from regnal.messages.reasons import because
-from tests.actors.builders import acquired, cluster_observed, configured, member, tags
+from tests.actors.builders import (
+    acquired,
+    cluster_observed,
+    configured,
+    member,
+    tags,
+    term,
+)
 from tests.actors.election.views import (
     LEADER,
     MEMBERS,
@@ -898,6 +905,11 @@ def test_last_leader_response_from_before_promotion_is_stale(
     )
     assert replace(RACER, race=race, last_leader="pg2").peers_are_fresh(NOW) == is_fresh
     assert replace(RACER, race=race, last_leader="pg3").peers_are_fresh(NOW)
+    claimed = with_cluster(
+        RACER, sync=sync("pg2").model_copy(update={"term": term("pg2")})
+    )
+    restored = replace(claimed, race=race, last_leader="pg3")
+    assert restored.peers_are_fresh(NOW) == is_fresh
 
 
 def test_a_leader_that_stops_for_a_switchover_is_not_waited_for() -> None:

@@ -57,9 +57,9 @@ def test_replaced_primary_does_not_pass_the_health_check_with_a_restored_key():
     assert not result.has_failed, result.reason
 
 
-def restore(world, backup):
+def restore(world, backup, outage=1):
     world.dcs.go_down(backup)
-    world.run(1)
+    world.run(outage)
     _bring_dcs_up(world)
 
 
@@ -227,6 +227,25 @@ def test_history_written_across_a_restore_does_not_hide_the_rollback(fault, dela
     assert_stable(world)
     assert rows
     assert rows <= world.rows(primary_of(world))
+
+
+def test_responses_from_before_a_promotion_do_not_count_after_a_restore():
+    """The restored key makes the first leader the last one again, within one round of probes."""
+    settings = {**SETTINGS, "loop_wait": 3}
+    world = running(seed=4, synchronous_mode="quorum", use_pg_rewind=True, **settings)
+    world.clients.is_writing = False
+    world.run(1)
+    first, backup = primary_of(world), world.dcs.keys
+    world.kill_daemon_and_guard(first)
+    wait_for_another_primary(world, first, 30)
+
+    world.run(0.1)
+    restore(world, backup, outage=2.3)
+    world.run(0.2)
+    world.start(first)
+    world.run(60)
+
+    assert_stable(world)
 
 
 def create_config_key(world):
