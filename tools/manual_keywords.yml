@@ -37,8 +37,6 @@ configuration.md:
     Run SQL; a script after initdb; post_bootstrap (post_init)
   configure-a-load-balancer: >-
     Configure HAProxy, another load balancer
-  health-checks-cause-connection-reset-by-peer: >-
-    Health checks cause ConnectionResetError, Connection reset by peer
   a-callback-does-not-run: >-
     A callback script such as on_role_change is not called; does not work
   convert-an-existing-postgresql-server: >-
