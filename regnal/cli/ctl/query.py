@@ -13,7 +13,7 @@ import psycopg2.extensions
 import psycopg2.extras
 
 from regnal.cli.ctl.completion import complete_members
-from regnal.cli.ctl.invocation import print_hint
+from regnal.cli.ctl.invocation import is_patronictl, print_hint
 from regnal.cli.ctl.list import repeat, watch_options
 from regnal.cli.ctl.member_selection import (
     cluster_argument,
@@ -124,6 +124,8 @@ def query_command(
             names, rows = _run(cluster.read(), role, member, sql, keywords, is_text)
         except _QueryFailed as error:
             click.echo(delimiter.join((_now(), str(error))))
+            if not (isinstance(error, _NoRows) or often or watch or is_patronictl()):
+                sys.exit(1)
         else:
             _print_rows(names, rows, output, delimiter)
 
@@ -132,6 +134,10 @@ def query_command(
 
 class _QueryFailed(Exception):
     """The query produced no result set. The exception message gives the reason."""
+
+
+class _NoRows(_QueryFailed):
+    """The statement succeeded, but is of a kind that returns no rows."""
 
 
 def _run(
@@ -173,7 +179,7 @@ def _run(
                         "Hint: the statement succeeded and returned no rows "
                         f"({cursor.statusmessage})."
                     )
-                    raise _QueryFailed("ERROR, SQLSTATE: no results to fetch")
+                    raise _NoRows("ERROR, SQLSTATE: no results to fetch")
                 names = [one.name for one in cursor.description]
                 return names, cursor.fetchall()
         finally:

@@ -122,6 +122,10 @@ def test_the_servers_error_message_is_printed_on_standard_error(ctl: Ctl) -> Non
     assert result.stdout.endswith("\tERROR, SQLSTATE: 42P01\n")
 
 
+def test_patronictl_exits_with_0_after_an_error(ctl: Ctl) -> None:
+    assert ctl("query", "-c", "selec", program="patronictl").exit_code == 0
+
+
 def test_a_statement_without_rows_is_reported_as_successful(ctl: Ctl) -> None:
     result = ctl("query", "-c", "SET work_mem = '1MB'")
 
@@ -156,7 +160,8 @@ def test_errors_are_printed_as_timestamped_rows(
     result = ctl("query", *arguments)
 
     time, _, text = result.stdout.partition("\t")
-    assert (result.exit_code, len(time)) == (0, len("2030-01-01 10:00:00"))
+    assert len(time) == len("2030-01-01 10:00:00")
+    assert result.exit_code == (0 if "no results" in expected_text else 1)
     assert text.startswith(expected_text)
     assert ("--password" in result.stderr) == ("n3" in arguments)
     assert text.count("\n") == 1
