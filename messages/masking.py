@@ -31,6 +31,13 @@ _WHOLE_MASK = re.compile(r"(?<![\w*])\*\*\*(?:[0-9a-f]{8})?(?![\w*])")
 _PROBE = "Probe0Probe0Probe0Probe0"
 """A value that every rule for secrets accepts, including that for tokens in URLs."""
 
+_EXTENSION_PARAMETER = re.compile(r"(?!(?:patroni|regnal)\.)\w+(?:\.\w+)+")
+"""Pattern for the name of an extension's parameter, but not of a logger."""
+
+_HARMLESS_VALUE = re.compile(
+    r"(?:-?[\d.]{1,10} ?(?:[kMGT]?B|[um]?s|min|h|d)?|on|off|true|false|all|top|none)?"
+)
+
 _JSON_START = re.compile(r"\s*[{\[]")
 
 _IN_JSON = re.compile(
@@ -77,6 +84,7 @@ def masked(value: Any) -> Any:
             name: MASK
             if (SECRET_NAME.search(name) and inner is not None)
             or (type(inner) in (str, int, float) and is_secret_name(name))
+            or _is_text_of_an_extension(name, inner)
             else masked(
                 _without_arguments(name, _SECTION_MASKS.get(name, _unchanged)(inner))
             )
@@ -87,6 +95,13 @@ def masked(value: Any) -> Any:
     if isinstance(value, str):
         return masked_text(value)
     return value
+
+
+def _is_text_of_an_extension(name: str, value: Any) -> bool:
+    """Return True for a parameter such as `anon.salt`, whose name need not suggest its secret."""
+    if not isinstance(value, str) or not _EXTENSION_PARAMETER.fullmatch(name):
+        return False
+    return not _HARMLESS_VALUE.fullmatch(value)
 
 
 def find_masks(document: Any) -> Iterator[tuple[str, ...]]:

@@ -20,7 +20,7 @@ from regnal.journal.http_source import ServedJournal
 from regnal.journal.paths import list_segments
 from regnal.journal.verification import verify
 from regnal.messages.cluster import MemberView
-from regnal.messages.masking import SecretMask, masked, masked_text
+from regnal.messages.masking import SecretMask, find_masks, masked, masked_text
 from regnal.messages.reasons import because
 from regnal.messages.settings import ApplyDynamicConfiguration
 from tests.journal.builders import Member
@@ -304,3 +304,11 @@ def test_the_quick_check_skips_no_text_that_a_rule_masks(text: str) -> None:
 
 def test_the_fields_of_a_member_do_not_make_every_snapshot_slow_to_mask() -> None:
     assert not SecretMask(b"").may_be_needed(json_bytes(list(MemberView.model_fields)))
+
+
+def test_text_of_an_extensions_parameter_is_not_shown():
+    harmless = {"auto_explain.log_min_duration": "250ms", "timezone": "UTC"}
+    shown = masked({"parameters": {"anon.salt": "pepper", **harmless}})
+
+    assert shown == {"parameters": {"anon.salt": "***", **harmless}}
+    assert list(find_masks(shown)) == [("parameters", "anon.salt")]
