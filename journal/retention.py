@@ -2,7 +2,8 @@
 
 Segments are removed by age and by total size, oldest first. The segments that are pinned
 for incidents have a longer age limit, and their size is counted separately, so that neither
-kind displaces the other. A journal therefore takes up to twice `keep_bytes`.
+kind displaces the other. A journal therefore takes up to twice `keep_bytes`. The unpinned segments
+also give way when the volume is nearly full.
 """
 
 import gzip
@@ -37,6 +38,12 @@ from regnal.messages.base import Bytes, Seconds
 logger = logging.getLogger(__name__)
 
 _CHUNK: Bytes = 1024 * 1024
+
+RESERVE: Bytes = 1024**3
+"""Free space that the journal leaves to the database, or a tenth of a smaller volume."""
+
+ALWAYS_KEPT: Bytes = 64 * 1024**2
+"""The size below which the journal does not shrink for the reserve."""
 
 
 class ExpiredRange(NamedTuple):
@@ -83,6 +90,8 @@ def expired_segments(
     totals: Counter[bool] = Counter()
     for segment in found:
         totals[segment in pinned] += sizes[segment]
+    affordable = max(ALWAYS_KEPT, totals[False] - _missing_space(directory))
+    limits = {True: options.keep_bytes, False: min(options.keep_bytes, affordable)}
     if found and first_record(found[-1]).get("why") == "opened":
         # A starting daemon recalls its incidents from the last segment of the previous run.
         found = found[:-1]
@@ -91,13 +100,18 @@ def expired_segments(
         age = wall / 1_000_000 - segment.path.stat().st_mtime
         is_pinned = segment.is_pinned  # An incident may have begun meanwhile.
         keep_age = options.keep_pinned_age if is_pinned else options.keep_age
-        if age <= keep_age and totals[is_pinned] <= options.keep_bytes:
+        if age <= keep_age and totals[is_pinned] <= limits[is_pinned]:
             kept.append(segment)
             continue
         totals[segment in pinned] -= sizes[segment]
         first = read_tail(kept[-1]).number + 1 if kept else 1
         gaps = _read_gaps_before(segment, {one.first for one in kept}) if kept else []
         yield segment, [*gaps, ExpiredRange(first, following.first - 1)]
+
+
+def _missing_space(directory: Path) -> Bytes:
+    volume = shutil.disk_usage(directory)
+    return max(0, min(RESERVE, volume.total // 10) - volume.free)
 
 
 def remove(segment: Segment) -> None:

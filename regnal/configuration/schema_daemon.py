@@ -401,7 +401,8 @@ JOURNAL = Section(
             description=(
                 "The maximum total size of the segments. The oldest are deleted first. "
                 "Those that cover unacknowledged incidents are counted separately, so "
-                "the journal can take twice this size."
+                "the journal can take twice this size. The others shrink to as little "
+                "as 64 MB to keep 1 GB of the volume free, or a tenth if that is less."
             ),
         ),
         "patience": Option(

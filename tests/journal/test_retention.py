@@ -3,6 +3,7 @@
 import os
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -58,6 +59,21 @@ def test_oldest_segments_are_removed_above_size_limit(journal: Path) -> None:
     assert first_records(journal) == before[1:]
     assert gone == [ExpiredRange(before[0], before[1] - 1)]
     assert verify(journal).is_intact
+
+
+@pytest.mark.parametrize(
+    ("lacking", "always_kept", "removed"),
+    [(0, 0, 0), (1, 0, 1), (10**8, 25_000, 1), (10**8, 10**6, 0)],
+)
+def test_oldest_segments_give_way_on_a_nearly_full_volume(
+    journal, monkeypatch, lacking, always_kept, removed
+):
+    volume = SimpleNamespace(total=10**9, free=10**8 - lacking)
+    monkeypatch.setattr("shutil.disk_usage", lambda _: volume)
+    monkeypatch.setattr("regnal.journal.retention.ALWAYS_KEPT", always_kept)
+    before = first_records(journal)
+    expired(journal, KEEP_ALL)
+    assert first_records(journal) == before[removed:]
 
 
 def test_old_segments_are_removed_except_the_newest(journal: Path) -> None:
