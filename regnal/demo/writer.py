@@ -18,6 +18,9 @@ COMMIT_INTERVAL = 0.005
 RECONNECT_DELAY = 0.02
 """Seconds to wait before reconnecting."""
 
+STOP_TIMEOUT = 10.0
+"""Seconds to wait for the last commit, which never ends if it needs a missing standby."""
+
 
 @frozen
 class CommitGap:
@@ -46,8 +49,13 @@ class DemoWriter:
         self._thread.start()
 
     def stop(self) -> None:
+        """Start no further commit, and wait up to `STOP_TIMEOUT` for the current one.
+
+        A commit that takes longer is left waiting. If it were canceled, PostgreSQL would
+        report success although no standby has the row.
+        """
         self._stopping.set()
-        self._thread.join()
+        self._thread.join(STOP_TIMEOUT)
 
     def longest_outage(self, since: float) -> CommitGap:
         """Return the longest gap between two acknowledged commits from `since` onward."""
