@@ -117,7 +117,9 @@ def test_blocked_commits_are_an_incident(cluster: ScenarioCluster) -> None:
     cluster.wait("the incident", lambda: bool(blocked()))
     (incident,) = blocked()
     assert incident["state"] == "ongoing, open"
-    assert "still waiting" in cluster.ctl("explain", incident["name"])
+    report = " ".join(cluster.ctl("explain", incident["name"]).split())
+    assert "waited for a synchronous standby; the wait lasted at least" in report
+    assert "with no record of its end" in report
 
     for standby in standbys:
         cluster.cluster.start(standby)

@@ -10,6 +10,7 @@ from random import Random
 import pytest
 
 from regnal.replay.explain.investigation import Investigation
+from regnal.replay.rendering.text import render_text
 from regnal.replay.simulation.faults import parse_fault
 from regnal.replay.simulation.host import EPOCH_US
 from regnal.replay.simulation.run import RunSpec, simulate
@@ -157,7 +158,8 @@ def test_a_stall_around_a_crash_is_named_and_makes_the_outage_a_bound(
     report = found.build_report(found.find("latest"), with_records=False)
 
     assert (report.verdict.root, report.outage.certainty) == (root, bound)
-    assert "did not run for" in report.verdict.sentence
+    note = f"during this incident, the daemon of {report.former} did not run for 5.0 s"
+    assert note in render_text(report, width=1000)
 
 
 def test_a_deleted_key_is_not_attributed_to_the_release_of_the_previous_term(tmp_path):

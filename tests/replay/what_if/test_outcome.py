@@ -363,7 +363,9 @@ def test_stalled_host_is_not_simulated_as_a_stalled_daemon(tmp_path):
     outcome = outcome_of(tmp_path, "--set", "takeover_after=10")
     assert outcome["loss"] == "no_failover"
     assert outcome["outage"]["longest"] == pytest.approx(7, abs=1)
-    assert 10 < outcome["lasting_outage"]["longest"] < 12
+    # The delay counts from the last heartbeat, which precedes the stall by up to 1.25 s.
+    lasting = outcome["lasting_outage"]
+    assert 8.75 < lasting["shortest"] <= lasting["longest"] < 12
     assert not outcome["assumes_working_postgres"]
 
 
