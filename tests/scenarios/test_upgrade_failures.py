@@ -32,7 +32,7 @@ case "$*" in */stage/*) mkdir -m 500 {obstacle}; mkdir {staged}; touch {staged}/
 """
 
 HANG_AFTER_THE_STOP = """
-case "$PWD $*" in */stage*--globals-only*) touch hung; exec sleep 60;; esac
+case "$PWD $*" in */stage*--globals-only*) touch hung; exec sleep 1000;; esac
 exec "$real" "$@"
 """
 

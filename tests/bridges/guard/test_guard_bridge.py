@@ -34,7 +34,7 @@ from tests.bridges.guard.fake_postgres import (
     make_bridge,
     start_fake_postmaster,
 )
-from tests.waiting import wait_for
+from tests.waiting import FOREVER, wait_for
 
 DAEMON = """
 import socket, subprocess, sys, time
@@ -414,7 +414,7 @@ def test_guard_that_never_becomes_ready_times_out(
     monkeypatch.setattr(guard_bridge, "ATTEMPTS", 1)
     monkeypatch.setattr(connection, "START_TIMEOUT", 0.1)
     program = tmp_path / "silent"
-    program.write_text("#!/bin/sh\nexec sleep 60\n")
+    program.write_text(f"#!/bin/sh\nexec sleep {FOREVER}\n")
     program.chmod(0o755)
     monkeypatch.setattr(sys, "executable", str(program))
     bridge = make_bridge(data, emitted)

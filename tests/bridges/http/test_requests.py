@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from regnal.bridges.http import router
+from regnal.bridges.http import auth, router
 from regnal.bridges.http.options import BasicCredentials
 from regnal.messages.base import Message
 from regnal.messages.requests import (
@@ -473,6 +473,7 @@ def test_slow_dns_delays_only_requests_that_need_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """REST-29: health checks continue while a name in the allowlist is resolved."""
+    monkeypatch.setattr(auth, "LOOKUP_TIMEOUT", FOREVER)
     resolved = threading.Event()
 
     def look_up(*arguments, **options):

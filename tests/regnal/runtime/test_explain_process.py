@@ -23,7 +23,7 @@ from regnal.runtime.explain_process import (
     lookback_start,
     run_low_priority,
 )
-from tests.waiting import TIMEOUT, wait_for
+from tests.waiting import FOREVER, TIMEOUT, wait_for
 
 DEMO_JOURNAL = Path(__file__).parents[3] / "tests" / "journals" / "0.1.0-demo" / "pg2"
 
@@ -66,7 +66,7 @@ def test_missing_program_is_reported() -> None:
 
 def test_run_time_is_limited() -> None:
     failed = run_low_priority(
-        python("import time; time.sleep(60)"), never_canceled(), timeout=0.2
+        python(f"import time; time.sleep({FOREVER})"), never_canceled(), timeout=0.2
     )
     assert failed == ExplainProcessResult(None, b"", "it took longer than 0 s")
 
@@ -103,7 +103,7 @@ def test_process_is_killed_when_the_request_is_canceled(tmp_path: Path) -> None:
     pid_file, canceled = tmp_path / "pid", threading.Event()
     program = (
         f"import os, time\nopen({str(pid_file)!r}, 'w').write(str(os.getpid()))\n"
-        "time.sleep(60)"
+        f"time.sleep({FOREVER})"
     )
     done: list[ExplainProcessResult] = []
     thread = threading.Thread(
@@ -203,7 +203,7 @@ def test_client_waits_for_the_daemons_own_explanation(tmp_path: Path) -> None:
     log = tmp_path / "log"
     program = (
         f"import sys, time; print(sys.argv[1], file=open({str(log)!r}, 'a'), flush=True); "
-        "time.sleep(60 * sys.argv[1].endswith('own'))"
+        f"time.sleep({FOREVER} * sys.argv[1].endswith('own'))"
     )
     explainer, stop = Explainer(tmp_path, python(program)), threading.Event()
     with ThreadPoolExecutor() as pool:
@@ -242,7 +242,8 @@ def test_temporary_files_of_a_killed_process_are_removed(tmp_path, monkeypatch) 
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     monkeypatch.setattr("tempfile.tempdir", None)
     program = (
-        "import tempfile, time; print(tempfile.mkdtemp(), flush=True); time.sleep(60)"
+        "import tempfile, time; print(tempfile.mkdtemp(), flush=True); "
+        f"time.sleep({FOREVER})"
     )
 
     result = run_low_priority(python(program), never_canceled(), limit=1)

@@ -235,5 +235,5 @@ def test_cancellation_wakes_a_waiting_thread() -> None:
         timer = threading.Timer(0.05, lambda: cancel.cancel("woken"))
         timer.start()
         with pytest.raises(Cancelled, match="woken"):
-            cancel.wait(60)
+            cancel.wait(FOREVER)
         timer.join()

@@ -439,7 +439,7 @@ def test_clone_of_a_killed_daemon_is_terminated_and_never_started(
 
     def restart_after(text: str) -> MemberHarness:
         options = with_method(
-            f"{text}; echo $$ > {pid_file}; kill -KILL $PPID; exec sleep 60"
+            f"{text}; echo $$ > {pid_file}; kill -KILL $PPID; exec sleep 1000"
         )
         subprocess.run(
             [sys.executable, "-c", CLONING_DAEMON],
