@@ -67,9 +67,10 @@ def test_the_readme_has_the_figures_of_the_page_that_it_names() -> None:
     (table,) = re.findall(r"\| Event \|.*?\[The full comparison", readme, re.S)
     pages = (ROOT / "docs" / name for name in ("compare.md", "applications.md"))
     page = "".join(one.read_text(encoding="utf-8") for one in pages)
-    figures = re.findall(r"\d+\.\d+ s\b|\d+ to \d+ s\b", table)
+    figure = re.compile(r"\d+\.\d+ s\b|\d+ to \d+ s\b")
+    figures = figure.findall(table)
     assert len(figures) >= 5
-    assert [one for one in figures if one not in page] == []
+    assert set(figures) - set(figure.findall(page)) == set()
 
 
 def test_requirement_ids_are_unique() -> None:

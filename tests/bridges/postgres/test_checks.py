@@ -1,5 +1,6 @@
 """The checks that query a real server (CHECK-01, CHECK-04)."""
 
+import re
 import subprocess
 from contextlib import closing
 
@@ -283,7 +284,9 @@ def test_huge_pages_are_counted_for_the_pending_shared_buffers(
     sql(primary.options, "ALTER SYSTEM SET huge_pages = on")
     assert find_risks(checks) == {}
     sql(primary.options, "ALTER SYSTEM SET shared_buffers = '2GB'")
-    assert "at least 10" in find_risks(checks)["HUGE_PAGES_MISSING"]
+    text = find_risks(checks)["HUGE_PAGES_MISSING"]
+    (needed,) = re.findall(r"at least (\d+) huge pages", text)
+    assert 1024 < int(needed) < 1100  # 2 GB of buffers, and their overhead
 
 
 def test_checks_that_keep_failing_are_a_risk(primary, monkeypatch):

@@ -148,7 +148,7 @@ def test_dsn_prefers_the_coordinator(
 
 
 def test_configuration_commands_default_to_the_files_group(ctl: Citus) -> None:
-    assert "loop_wait: 4" in ctl("show-config").stdout
+    assert "loop_wait: 4" in ctl("show-config").stdout.splitlines()
     ctl("edit-config", "--group", "0", "-s", "ttl=60", "--force")
     ttls = [json.loads(one.value("config") or "")["ttl"] for one in ctl.groups.values()]
     assert ttls == [60, 30, 30]

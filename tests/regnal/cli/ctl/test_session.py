@@ -298,7 +298,7 @@ def test_credentials_are_sent(tmp_path: Path) -> None:
         account = {"username": "u", "password": "secret"}
         wrong = {"username": "u", "password": "wrong"}
 
-        assert "401" in ctl("pause").stdout
+        assert "status code=401," in ctl("pause").stdout
         ctl.configure({**CONFIGURATION, "restapi": {"authentication": account}})
         assert "paused" in ctl("pause").stdout
         ctl.configure(

@@ -62,7 +62,7 @@ def test_dead_letters_are_listed(file: Path) -> None:
 def test_resent_dead_letters_are_removed(file: Path, receiver: Receiver) -> None:
     assert "chat (http://127.0.0.1): 2 sent" in run(file, "--resend", "--name", "chat")
     assert [one.headers["webhook-id"] for one in receiver.received] == ["id-0", "id-1"]
-    assert "0 kept" in run(file, "--name", "chat")
+    assert "chat (http://127.0.0.1): 0 kept" in run(file, "--name", "chat")
 
 
 def test_dead_letters_are_kept_if_the_receiver_still_rejects_them(
