@@ -1,6 +1,6 @@
 """The slot manager: slots are where they are needed, and nowhere else."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import pytest
@@ -413,12 +413,21 @@ EVENTS: tuple[Message, ...] = (
 )
 
 
+@pytest.mark.parametrize(
+    "start",
+    [
+        pytest.param(lambda: start_actor(SLOT_MANAGER, configured()), id="new"),
+        # Random messages seldom lead a new actor to a state in which it drops slots.
+        pytest.param(lambda: leader(held=[]), id="leader"),
+        pytest.param(lambda: replica(held=[]), id="replica"),
+    ],
+)
 @given(st.lists(st.sampled_from(EVENTS), max_size=30))
 def test_active_slot_is_never_dropped_for_any_message_sequence(
-    messages: Sequence[Message],
+    start: Callable[[], Any], messages: Sequence[Message]
 ) -> None:
     """SLOT-03, SLOT-06: in addition, no slot command is issued twice."""
-    harness = start_actor(SLOT_MANAGER, configured())
+    harness = start()
     for message in messages:
         requested = harness.state.asked
         harness = harness.receive(message)
