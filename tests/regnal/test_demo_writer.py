@@ -26,7 +26,7 @@ def test_blocked_commit_neither_prevents_the_stop_nor_counts(primary, monkeypatc
     writer.start()
     sql(
         primary.options,
-        "ALTER SYSTEM SET synchronous_standby_names = nobody",
+        "ALTER SYSTEM SET synchronous_standby_names = absent",
         "SELECT pg_reload_conf()",
     )
     wait_for("a waiting commit", lambda: sql(primary.options, WAITING))
