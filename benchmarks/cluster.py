@@ -8,7 +8,6 @@ import re
 import signal
 import subprocess
 import tempfile
-import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -147,10 +146,7 @@ class Servers(ABC):
         try:
             yield writer
         finally:
-            # Without a standby, the client's last commit waits until the servers stop.
-            stopping = threading.Thread(target=writer.stop, daemon=True)
-            stopping.start()
-            stopping.join(10)
+            writer.stop()
         self.sql("DROP TABLE regnal_demo")
 
 
