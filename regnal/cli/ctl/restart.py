@@ -21,7 +21,11 @@ from regnal.cli.ctl.member_selection import (
     role_option,
     select_members,
 )
-from regnal.cli.ctl.rest import report_rejection, report_response
+from regnal.cli.ctl.rest import (
+    CONDITIONS_NOT_SATISFIED,
+    report_rejection,
+    report_response,
+)
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.ctl.times import NOW, example_time, parse_scheduled
 from regnal.messages.base import Seconds
@@ -103,8 +107,14 @@ def restart_command(
     if not force:
         _confirm(members, scheduled_at, pending)
     body = _request_body(scheduled_at, postgres_version, pending, timeout, force)
-    for _, _, member in members:
-        _restart(client, member, body, force)
+    for done, (_, _, member) in enumerate(members, 1):
+        has_failed = _restart(client, member, body, force)
+        if has_failed and members[done:] and not is_patronictl():
+            names = ", ".join(one.member.name for one in members[done:])
+            raise click.ClickException(
+                f"Stopped, because the restart of {member.name} failed. Not restarted: {names}. "
+                "Correct the cause, which could stop them too, or restart them by name"
+            )
     client.finish()
 
 
@@ -191,7 +201,8 @@ def _validate_version(text: str) -> str:
 
 def _restart(
     client: CtlMemberClient, member: MemberView, body: dict[str, object], force: bool
-) -> None:
+) -> bool:
+    """Return True if the member reports that an immediate restart has failed."""
     is_scheduled = "schedule" in body
     if is_scheduled and force and member.scheduled_restart:
         client.request_or_report(
@@ -202,7 +213,7 @@ def _restart(
         member, "POST", "restart", body, "restart", timeout=timeout
     )
     if response is None:
-        return
+        return False
     match response.status:
         case 200:
             click.echo(f"Success: restart on member {member.name}")
@@ -218,6 +229,8 @@ def _restart(
             click.echo(f"Success: restart on member {member.name} is no longer pending")
         case _:
             report_response(response, "restart", member)
+            return not is_scheduled and response.text != CONDITIONS_NOT_SATISFIED
+    return False
 
 
 def _wait_for_self_restart(client: CtlMemberClient, member: MemberView) -> bool:

@@ -278,6 +278,39 @@ def test_force_replaces_an_existing_schedule(tmp_path: Path, members: Members) -
     )
 
 
+@pytest.mark.parametrize(
+    ("program", "status", "contacted"),
+    [("regnalctl", 1, "n1"), ("patronictl", 0, "n1 n2 n3")],
+)
+def test_only_patronictl_continues_after_a_failed_restart(
+    tmp_path: Path, members: Members, program: str, status: int, contacted: str
+) -> None:
+    members["n1"].responses["POST /restart"] = (503, "restart failed")
+    ctl = Ctl(tmp_path, dcs_with(members))
+
+    result = ctl("restart", "demo", "--force", program=program)
+
+    assert (result.exit_code, contacted_names(members)) == (status, contacted)
+    assert ("Not restarted: n2, n3." in result.stderr) == (program == "regnalctl")
+
+
+@pytest.mark.parametrize(
+    ("option", "response"),
+    [
+        ("--pg-version=15.12", (503, "restart conditions are not satisfied")),
+        ("--scheduled=2030-01-01T10:00Z", (503, "restart failed")),
+    ],
+)
+def test_restart_continues_after_a_request_that_stopped_no_server(
+    tmp_path: Path, members: Members, option: str, response: tuple[int, str]
+) -> None:
+    members["n1"].responses["POST /restart"] = response
+
+    Ctl(tmp_path, dcs_with(members))("restart", "demo", "--force", option)
+
+    assert contacted_names(members) == "n1 n2 n3"
+
+
 def test_unreachable_member_does_not_stop_the_others(
     tmp_path: Path, members: Members
 ) -> None:
