@@ -141,7 +141,7 @@ class RollExecution:
             return None
         for step in self.remaining_steps(view)[:1]:
             if (member := view.member(step.member)) is not None:
-                return find_majority_problem(self._cluster.dcs.options, member)
+                return find_majority_problem(self._cluster.dcs.options, view, member)
         return None
 
     def check_outage(self, view: ClusterView, step: RollStep) -> str | None:

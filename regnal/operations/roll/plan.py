@@ -9,6 +9,7 @@ import json
 from collections.abc import Collection
 from typing import Literal
 
+from regnal.actors.shared.roster import updated_roster
 from regnal.actors.shared.slot_names import slot_name
 from regnal.messages.base import LSN, MemberName
 from regnal.messages.cluster import ClusterView, MemberView
@@ -152,16 +153,19 @@ def missing_members(
 ) -> list[str]:
     """Return the members that have no key in the DCS, and are neither ignored nor retired.
 
-    `from_dcs` adds the members that the `sync` key names or whose replication slots are still
-    retained. That finds a member that was already down when the roll started.
+    `from_dcs` adds the members in the roster and the `sync` key. That finds a member that was
+    already down when the roll started. Patroni keeps no roster, so its retained replication
+    slots are used instead.
     """
     names, settings = list(known), ClusterSettings.of(view)
+    if from_dcs:
+        names += (one.name for one in updated_roster(view, settings.retired_members))
     if from_dcs and view.sync is not None and settings.synchronous_mode:
         names += view.sync.standbys
     present = (member.name for member in view.members)
     accounted = {one.lower() for one in (*present, *ignored, *settings.retired_members)}
     absent = {name for name in names if name.lower() not in accounted}
-    if from_dcs and view.status is not None:
+    if from_dcs and view.status is not None and not view.status.roster:
         slots = {slot_name(name) for name in (*accounted, *absent)}
         absent |= set(view.status.retain_slots) - slots
     return sorted(absent)

@@ -157,10 +157,19 @@ def test_status_255_is_success_only_if_the_member_restarts(site: RollCluster) ->
     assert site.touched == ["n2", "n2", "n3", "n1"]
 
 
-def test_member_that_was_already_missing_blocks_the_roll(site: RollCluster) -> None:
+@pytest.mark.parametrize(
+    "evidence",
+    [
+        {"roster": [{"name": "n1"}, {"name": "n2"}, {"name": "n3"}]},
+        {"retain_slots": ["n1", "n2", "n3"]},
+    ],
+    ids=["Regnal", "Patroni"],
+)
+def test_member_that_was_already_missing_blocks_the_roll(
+    site: RollCluster, evidence: dict[str, object]
+) -> None:
     site.store.delete("members/n3")
-    status = {"optime": 83886408, "retain_slots": ["n1", "n2", "n3"]}
-    site.store.put("status", json.dumps(status))
+    site.store.put("status", json.dumps({"optime": 83886408, **evidence}))
     site.after_command = site.restart
     assert_stopped(site.roll(), "n3 is missing")
     assert site.touched == []
@@ -354,3 +363,36 @@ def test_host_that_the_dcs_needs_for_its_majority_is_not_rebooted(
         ctl.configure({**CONFIGURATION, "etcd3": {"hosts": hosts}})
         result = ctl("roll", "--dry-run", "--", "sh", "-c", site.script())
     assert ("would lose its majority without n2" in result.output) == is_blocked
+
+
+HERE, ELSEWHERE = "127.0.0.1", "192.0.2.1"
+
+
+@pytest.mark.parametrize(
+    ("working", "down", "is_blocked"),
+    [
+        ([HERE, ELSEWHERE], [ELSEWHERE], True),
+        ([None, None], [None], True),
+        ([HERE, ELSEWHERE, ELSEWHERE], [], False),
+        ([ELSEWHERE, ELSEWHERE], [HERE], False),
+        ([HERE, ELSEWHERE, ELSEWHERE, ELSEWHERE], [ELSEWHERE], False),
+        ([HERE], [], False),
+    ],
+)
+def test_reported_dcs_servers_count_although_only_one_is_configured(
+    site: RollCluster,
+    working: list[str | None],
+    down: list[str | None],
+    is_blocked: bool,
+) -> None:
+    servers = [
+        {"name": f"dcs{number}", "host": host, "works": number < len(working)}
+        for number, host in enumerate([*working, *down])
+    ]
+    leader = {**CAUGHT_UP, "dcs_servers": {"product": "etcd", "servers": servers}}
+    store = dcs_with(site.members, n1=leader, n2=CAUGHT_UP, n3=CAUGHT_UP)
+    ctl = Ctl(site.log.parent, store)
+    result = ctl("roll", "--dry-run", "--", "sh", "-c", site.script())
+    assert " on n2" in result.output
+    assert ("its majority without n2, because dcs2 " in result.output) == is_blocked
+    assert ("majority" in result.output) == is_blocked
