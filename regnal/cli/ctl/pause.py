@@ -4,7 +4,7 @@ from typing import Literal
 
 import click
 
-from regnal.cli.ctl.invocation import is_patronictl, print_hint, suggested_command
+from regnal.cli.ctl.invocation import is_patronictl, print_hint
 from regnal.cli.ctl.member_selection import cluster_argument, group_option
 from regnal.cli.ctl.rest import report_rejection
 from regnal.cli.ctl.session import CtlSession, pass_session
@@ -12,7 +12,6 @@ from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable, RestResponse
-from regnal.operations.roll.plan import missing_members
 from regnal.operations.session import ClusterHandle
 from regnal.operations.settings import ClusterSettings, dynamic_configuration
 from regnal.operations.waiting import wait_while
@@ -64,7 +63,7 @@ def _toggle(
         if is_patronictl() or dynamic_configuration(view) is None:
             raise click.ClickException(outcome)
         outcome += ": nothing was changed"
-    elif _request(session, cluster, view, verb):
+    elif _request(session, view, verb):
         outcome = f"Success: cluster management is {verb}d"
         if wait:
             click.echo(
@@ -87,17 +86,11 @@ def _toggle(
         )
 
 
-def _request(
-    session: CtlSession, cluster: ClusterHandle, view: ClusterView, verb: Verb
-) -> bool:
+def _request(session: CtlSession, view: ClusterView, verb: Verb) -> bool:
     """Return True if a member has stored the change."""
-    client = CtlMemberClient(session)
-    if verb == "pause":
-        response = patch_config(client, view, {"pause": True})
-    elif is_patronictl() or ClusterSettings.of(view).is_standby_cluster:
-        response = patch_config(client, view, {"pause": None})
-    else:
-        response = _resume_through_last_leader(client, cluster, view)
+    response = patch_config(
+        CtlMemberClient(session), view, {"pause": True if verb == "pause" else None}
+    )
     if response.status != 200:
         report_rejection(
             f"Failed: {verb} cluster management status code={response.status}, "
@@ -111,47 +104,6 @@ def _request(
             err=True,
         )
     return True
-
-
-def _resume_through_last_leader(
-    client: CtlMemberClient, cluster: ClusterHandle, view: ClusterView
-) -> RestResponse:
-    """Raise ClickException if the last leader's daemon may be down.
-
-    A pause disables fencing, and only that daemon can enable it again.
-    """
-    name = _last_leader(view)
-    reason = "it is missing from the DCS"
-    if name is None:
-        name = " or ".join(missing_members(view, (), (), from_dcs=True))
-        if not name:
-            return patch_config(client, view, {"pause": None})
-    elif (member := view.member(name)) is not None:
-        try:
-            return client.request(member, "PATCH", "config", {"pause": None})
-        except MemberUnreachable as error:
-            reason = str(error)
-    group = () if cluster.group is None else ("--group", str(cluster.group))
-    command = suggested_command(
-        "edit-config", cluster.scope, *group, "-s", "pause=null"
-    )
-    raise click.ClickException(
-        f"Cannot resume without the daemon of {name}, whose PostgreSQL may still run as a "
-        f"primary while another member is promoted ({reason}). Start that daemon, or make sure "
-        f"that its PostgreSQL is stopped and run `{command}`"
-    )
-
-
-def _last_leader(view: ClusterView) -> MemberName | None:
-    """Return the current or last leader, or None if the DCS does not show it."""
-    if view.leader_name is not None:
-        return view.leader_name
-    # The history lacks the first leader, and a standby that was promoted manually.
-    newest = max((one.timeline or 0 for one in view.members), default=0)
-    if view.history and newest <= view.timeline:
-        return view.history[-1].leader
-    primaries = (one for one in view.members if one.role == "primary")
-    return next((one.name for one in primaries if one.timeline in (None, newest)), None)
 
 
 def patch_config(

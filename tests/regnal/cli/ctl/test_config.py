@@ -13,7 +13,6 @@ from regnal.actors.shared.config_changes import without_author
 from tests.regnal.cli.ctl.runs import Ctl, dcs_with, member_key
 from tests.servers.fake_member import FakeMember, ReceivedRequest, fake_members
 from tests.servers.memory_dcs import MemoryDCS
-from tests.servers.ports import free_port
 
 CONFIG = (
     '{"ttl":30,"postgresql":{"parameters":{"max_connections":200}},"slots":{"a":null}}'
@@ -430,86 +429,3 @@ def test_resume_warns_if_there_is_no_leader(
     result = Ctl(tmp_path, dcs)("resume")
     assert result.exit_code == 0
     assert result.stderr.startswith("Warning: the cluster has no leader.")
-
-
-def paused_cluster(
-    members: dict[str, FakeMember], leader: str | None, promoted: str | None
-) -> MemoryDCS:
-    """Return a cluster on timeline 3. `promoted` is the last leader in its history."""
-    dcs = dcs_with(members, leader=leader, config={"pause": True})
-    roster = [{"name": name} for name in members]
-    dcs.put("status", json.dumps({"optime": 1, "roster": roster}))
-    if promoted is not None:
-        line = [2, 1, "no recovery target specified", "2026-01-01T00:00:00Z", promoted]
-        dcs.put("history", json.dumps([line]))
-    return dcs
-
-
-@pytest.mark.parametrize(
-    ("leader", "promoted", "has_key"),
-    [
-        ("n1", None, True),
-        ("n1", "n2", False),
-        (None, "n1", True),
-        (None, "n1", False),
-        (None, None, False),
-    ],
-)
-def test_only_patronictl_resumes_without_the_daemon_of_the_last_leader(
-    tmp_path: Path,
-    members: dict[str, FakeMember],
-    leader: str | None,
-    promoted: str | None,
-    has_key: bool,
-) -> None:
-    dcs = paused_cluster(members, leader, promoted)
-    dcs.put("members/n1", member_key("n1", api_url=f"http://127.0.0.1:{free_port()}/"))
-    if not has_key:
-        dcs.delete("members/n1")
-    ctl = Ctl(tmp_path, dcs)
-
-    result = ctl("resume")
-
-    assert (result.exit_code, members["n2"].requests) == (1, [])
-    assert "without the daemon of n1," in result.stderr
-    assert ctl("resume", program="patronictl").exit_code == 0
-    assert len(members["n2"].requests) == 1
-
-    remedy = shlex.split(result.stderr.split("`")[1])
-    assert ctl.bare(*remedy[1:], typed="y\n").exit_code == 0
-    assert stored_config(dcs) == {}
-
-
-@pytest.mark.parametrize(
-    ("leader", "promoted", "key", "status"),
-    [
-        ("n2", None, {}, 0),
-        (None, "n2", {}, 0),
-        (None, None, {"role": "primary"}, 0),
-        pytest.param(None, "n2", {"timeline": 4}, 1, id="unrecorded promotion"),
-    ],
-)
-def test_absent_member_prevents_a_resume_only_if_it_may_have_led(
-    tmp_path: Path,
-    members: dict[str, FakeMember],
-    leader: str | None,
-    promoted: str | None,
-    key: dict[str, Any],
-    status: int,
-) -> None:
-    dcs = paused_cluster(members, leader, promoted)
-    dcs.put("members/n2", member_key("n2", api_url=members["n2"].url, **key))
-    dcs.delete("members/n1")
-
-    assert Ctl(tmp_path, dcs)("resume").exit_code == status
-    assert bool(members["n2"].requests) == (status == 0)
-
-
-def test_standby_cluster_is_resumed_without_its_leader(
-    tmp_path: Path, members: dict[str, FakeMember]
-) -> None:
-    dcs = dcs_with(members, config={"pause": True, "standby_cluster": {"host": "h"}})
-    dcs.delete("members/n1")
-
-    assert Ctl(tmp_path, dcs)("resume").exit_code == 0
-    assert len(members["n2"].requests) == 1

@@ -97,10 +97,7 @@ def test_wait_fails_unless_every_member_shows_the_change(
     result = Ctl(tmp_path, dcs)(verb, "--wait", program=program)
 
     assert result.exit_code == failure
-    if (program, verb, key) == ("regnalctl", "resume", "absent"):
-        assert "Cannot resume without the daemon of n1," in result.stderr
-    else:
-        assert "not confirmed by n1 " in result.stdout
+    assert "not confirmed by n1 " in result.stdout
     assert "Success" not in result.stdout
 
 
