@@ -3,6 +3,7 @@
 The packages that the manual installs are in apt's cache, so `apt-get install` works.
 """
 
+import fcntl
 import shutil
 import subprocess
 from pathlib import Path
@@ -27,11 +28,13 @@ def empty_debian() -> Path:
     """Return the installation's root directory, which must not be modified."""
     root, done = CACHE_DIR / "root", CACHE_DIR / "packages"
     package_list = " ".join(INSTALLED + MANUAL_PACKAGES)
-    if not done.exists() or done.read_text() != package_list:
-        shutil.rmtree(CACHE_DIR, ignore_errors=True)
-        CACHE_DIR.mkdir()
-        _make(root)
-        done.write_text(package_list)
+    CACHE_DIR.mkdir(exist_ok=True)
+    with (CACHE_DIR / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # Several workers can need it at once.
+        if not done.exists() or done.read_text() != package_list:
+            shutil.rmtree(root, ignore_errors=True)
+            _make(root)
+            done.write_text(package_list)
     return root
 
 
