@@ -29,7 +29,8 @@ PATRONI = (programs := find_patroni()) and programs.resolve()
 PATRONI_UNIT = f"""
 [Service]
 User=postgres
-ExecStart={PATRONI}/patroni /etc/patroni/config.yml
+Environment=PYTHONPATH={PATRONI}/../lib/python3.15/site-packages
+ExecStart=/usr/local/bin/python3.15 {PATRONI}/patroni /etc/patroni/config.yml
 KillMode=process
 [Install]
 WantedBy=multi-user.target
