@@ -27,7 +27,7 @@ def branches(
     """The standby clusters of Regnal and Patroni."""
     folder = environment / "store"
     folder.mkdir()
-    signer = create_ca(folder)
+    signer = create_ca(folder, is_strict=True)
     server, client = signer.issue("server"), signer.issue("client")
     with EtcdCluster(folder, size=1, tls=(signer.certificate, *server)) as dcs:
         section = {

@@ -11,6 +11,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from tests.bridges.http.certificates import SIGNS_CERTIFICATES
+
 
 class Certificates(NamedTuple):
     ca: Path
@@ -29,11 +31,15 @@ def make_certificates(
     with_common_name: bool = True,
     *,
     is_expired: bool = False,
+    is_strict: bool = False,
     addresses: Sequence[str] = ADDRESSES,
 ) -> Certificates:
-    """Create the certificates in this existing directory."""
+    """Create the certificates in this existing directory.
+
+    `is_strict` gives the CA a key usage, which Patroni needs and Regnal does not.
+    """
     ca_key = ec.generate_private_key(ec.SECP256R1())
-    ca = _certificate("authority", ca_key, None, None)
+    ca = _certificate("authority", ca_key, None, None, is_strict=is_strict)
     (folder / "ca.pem").write_bytes(_pem(ca))
     pairs = []
     for name in ("server", "client"):
@@ -67,6 +73,7 @@ def _certificate(
     with_common_name: bool = True,
     *,
     is_expired: bool = False,
+    is_strict: bool = False,
     addresses: Sequence[str] = ADDRESSES,
 ) -> x509.Certificate:
     field = NameOID.COMMON_NAME if with_common_name else NameOID.ORGANIZATION_NAME
@@ -76,7 +83,7 @@ def _certificate(
         now -= datetime.timedelta(days=2)
     names = [x509.IPAddress(ipaddress.ip_address(address)) for address in addresses]
     signer = issuer_key or key
-    return (
+    builder = (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer.subject if issuer else subject)
@@ -93,8 +100,10 @@ def _certificate(
             x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()),
             critical=False,
         )
-        .sign(signer, hashes.SHA256())
     )
+    if is_strict:
+        builder = builder.add_extension(SIGNS_CERTIFICATES, critical=True)
+    return builder.sign(signer, hashes.SHA256())
 
 
 def _pem(signed: x509.Certificate) -> bytes:

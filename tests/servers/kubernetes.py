@@ -67,7 +67,9 @@ class KubernetesCluster(ServerProcess):
         self.port = free_port()
         self.url = f"https://{address}:{self.port}"
         self.log = folder / "kube-apiserver.log"
-        self.certificates = make_certificates(folder, addresses=("127.0.0.1", address))
+        self.certificates = make_certificates(
+            folder, is_strict=True, addresses=("127.0.0.1", address)
+        )
         self._command_prefix, self._etcd_urls = command_prefix, etcd_urls
         self._folder = folder
         self._etcd = EtcdCluster(folder, size=1)
