@@ -115,7 +115,7 @@ class TestWithAPassword:
 
         # The serving member cannot find the journal of a member without a key.
         wait_for_text(lab, browser, "#members .absent", affected.name)
-        assert not browser.count(REPORT_LINK)
+        assert not browser.count(REPORT_LINK), browser.text("#incidents")
         lab.heal()
         wait_for_text(lab, browser, REPORT_LINK, title)
         assert affected.name in read_report(lab, browser)
