@@ -64,6 +64,9 @@ class Mutant:
     converge.
     """
 
+    states: int = 12_000
+    """The mutant must be detected within this many states. Most need fewer than 100."""
+
 
 @contextmanager
 def patched(*patches: Patch) -> Iterator[None]:

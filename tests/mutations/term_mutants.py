@@ -60,7 +60,10 @@ TERM_MUTANTS = (
     _in("failsafe", "grant failsafe consent for the own lease", ASSUME_OWN_LEASE),
     _in("wiped", "wait for the own lease after a wipe", ASSUME_OWN_LEASE),
     _in("restored", "use a restored leader key", TRUST_RESTORED_KEY),
-    _in("sync-deleted", "forget a deleted sync key", FORGET_DELETED_SYNC),
+    replace(
+        _in("sync-deleted", "forget a deleted sync key", FORGET_DELETED_SYNC),
+        states=60_000,
+    ),
     _in("restored-settings", "accept restored settings", TRUST_RESTORED_RECORD),
     _in("failed-promotion", "keep an unused claim", KEEP_UNUSED_CLAIM, recovers=True),
     _in("drill", "trust a drill's record over the leader", TRUST_ANY_LATER_RECORD),

@@ -22,7 +22,7 @@ from tests.model_checker.explore import (
 from tests.model_checker.scenarios import ModelScenario
 from tests.model_checker.successors import Model
 from tests.mutations.mutant import Mutant, mutated
-from tests.mutations.test_mutants import CAUGHT, STATES
+from tests.mutations.test_mutants import CAUGHT
 
 pytestmark = pytest.mark.heavy
 
@@ -57,7 +57,7 @@ def counterexample(
     with mutated(mutant):
         model = Model(mutant.bounds)
         state = build_initial_state(model, mutant.initial_state)
-        report = explore(model, state, SearchLimits(states=STATES))
+        report = explore(model, state, SearchLimits(states=mutant.states))
         assert report.broken is not None
         write_journals(world, report, directory)
         decided = []

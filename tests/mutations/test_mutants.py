@@ -20,9 +20,6 @@ from tests.mutations.term_mutants import TERM_MUTANTS
 
 pytestmark = pytest.mark.heavy
 
-STATES = 12_000
-"""A mutant must be detected within this many states. Most need fewer than 100."""
-
 WHOLE_SPACE = 60_000
 """Exceeds the size of the state space of every masked mutant."""
 
@@ -37,12 +34,12 @@ ONE_PER_MODEL = list(
 """Several mutants share a model, which need be explored only once without them."""
 
 
-def explored(mutant: Mutant, states: int = STATES) -> ExplorationResult:
+def explored(mutant: Mutant, states: int | None = None) -> ExplorationResult:
     world = Model(mutant.bounds)
     return explore(
         world,
         build_initial_state(world, mutant.initial_state),
-        SearchLimits(states=states),
+        SearchLimits(states=states or mutant.states),
         recovers=mutant.recovers,
     )
 
