@@ -138,6 +138,17 @@ class Browser:
             assert time.monotonic() < deadline, f"timed out waiting for {description}"
             time.sleep(0.05)
 
+    def follow(self, fragment: str) -> None:
+        """Go to another fragment of the page, and wait until the page has shown it."""
+        self.driver.execute_async_script(
+            "const [fragment, done] = arguments, before = location.hash;"
+            "addEventListener('hashchange', () => done(), {once: true});"
+            "location.hash = fragment;"
+            "if (location.hash === before) done()",
+            fragment,
+        )
+        self.wait_until_drawn()
+
     def wait_until_drawn(self) -> None:
         """Waits until the page has drawn what it planned to."""
         self.driver.execute_async_script(

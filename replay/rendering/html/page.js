@@ -71,21 +71,22 @@ function isViewFragment(hash) {
   return /^#[te]=/.test(hash);
 }
 
-function readUrl() {
-  const anchor = /^#e(\d+)$/.exec(location.hash);
+function readUrl({ hash }) {
+  const anchor = /^#e(\d+)$/.exec(hash);
   if (anchor !== null) {
     if (points[Number(anchor[1])] !== undefined) open(points[Number(anchor[1])]);
     return;
   }
-  if (!isViewFragment(location.hash)) return;
-  const parameters = new URLSearchParams(location.hash.slice(1));
+  if (!isViewFragment(hash)) return;
+  const parameters = new URLSearchParams(hash.slice(1));
   const [since, until] = (parameters.get("t") ?? "").split(",").map(Number);
   if (Number.isFinite(since) && Number.isFinite(until) && since < until) view.set(since, until);
   const point = byId.get(parameters.get("e"));
   if (point !== undefined) select(point);
 }
 
-addEventListener("hashchange", readUrl);
+// `writeUrl` may have replaced `location` before the event arrives.
+addEventListener("hashchange", (event) => readUrl(new URL(event.newURL)));
 
 // Expand the details for printing.
 addEventListener("beforeprint", () => {

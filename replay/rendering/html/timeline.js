@@ -322,7 +322,7 @@ function initialize() {
   measure();
   draw();
   updateVisibleRange();
-  readUrl();
+  readUrl(location);
 }
 
 initialize();

@@ -211,7 +211,7 @@ def test_arrows_connect_the_causal_chain_and_the_selected_event(demo: Browser) -
     demo.wait_until_drawn()
     assert demo.count(".over .of-chain") == 0
     selected = next(one for one in points if one.cause is not None and one.effects)
-    demo.run("location.hash = arguments[0]", f"#e={quote(selected.id, safe='')}")
+    demo.follow(f"#e={quote(selected.id, safe='')}")
     demo.wait("arrows", lambda: demo.count(".over .of-effect") == len(selected.effects))
     assert demo.count(".over .of-cause") >= 1
 
@@ -224,8 +224,7 @@ def test_outage_is_shaded_at_the_right_position(demo: Browser) -> None:
         ("", window.since, window.until),
         ("#t=-1.5,20", window.zero - 1.5, window.zero + 20),
     ):
-        demo.run("location.hash = arguments[0]", fragment)
-        demo.wait_until_drawn()
+        demo.follow(fragment)
         plot, shading = demo.box(".ticks"), demo.box(".under .no-writes")
         for edge, timestamp in (
             ("left", report.outage.since),
@@ -238,6 +237,15 @@ def test_outage_is_shaded_at_the_right_position(demo: Browser) -> None:
         assert shading["bottom"] >= chart["bottom"] - 1, (
             "the shading must cover all rows"
         )
+
+
+def test_a_link_is_followed_although_the_page_writes_its_address_meanwhile(demo):
+    demo.driver.execute_async_script(
+        "addEventListener('hashchange', () => arguments[0]());"
+        "location.hash = '#t=1,2';"
+        "document.querySelector('[data-does=copy]').click()"
+    )
+    assert visible_range(demo) == (1, 2)
 
 
 def test_an_outage_that_did_not_end_is_shaded_to_the_edge(opened: Opener) -> None:
@@ -271,8 +279,7 @@ def test_invalid_link_is_ignored(demo: Browser, pages: Path) -> None:
     opening = demo.text("#visible")
     assert "NaN" not in opening
     for fragment in INVALID_FRAGMENTS:
-        demo.run("location.hash = arguments[0]", fragment)
-        demo.wait_until_drawn()
+        demo.follow(fragment)
         assert demo.text("#visible") == opening
         assert demo.count(".ring, img") == 0
 
@@ -311,7 +318,7 @@ def test_members_that_never_led_are_folded_in_a_large_cluster(opened: Opener) ->
         for one in reversed(build_points(with_many_members(7)))
         if one.member == "pg7"
     )
-    browser.run("location.hash = arguments[0]", f"#e={quote(last.id, safe='')}")
+    browser.follow(f"#e={quote(last.id, safe='')}")
     browser.wait(
         "the member to be unfolded", lambda: browser.count(".group.folded") == 4
     )
