@@ -8,7 +8,14 @@ import psycopg2
 import pytest
 
 from regnal.bridges.checks import bridge as checks_bridge
-from regnal.bridges.checks import collations, databases, huge_pages, multixacts, server
+from regnal.bridges.checks import (
+    collations,
+    databases,
+    huge_pages,
+    multixacts,
+    server,
+    transaction_ids,
+)
 from regnal.bridges.checks.bridge import ChecksBridge
 from regnal.bridges.checks.server import ServerChecks
 from regnal.bridges.postgres.process.run import CancelToken, find_binary
@@ -129,9 +136,10 @@ def test_files_that_the_next_start_or_an_extension_needs_are_missed(primary, che
 
 def test_wraparound_is_announced_and_then_reported_exactly(new_member):
     member = new_member.make()
-    member.bridge.reconfigure(member.with_parameters(max_prepared_transactions="1"))
+    member.bridge.reconfigure(member.with_parameters(wal_level="logical"))
     member.do(START_PRIMARY, PostgresStarted)
-    sql(member.options, "BEGIN", "CREATE TABLE t ()", "PREPARE TRANSACTION 'left'")
+    # With a prepared transaction of this age, the start would write 8 GB to pg_subtrans.
+    sql(member.options, "SELECT pg_create_logical_replication_slot('old', 'pgoutput')")
     leave_transaction_ids(member, 20)
     with CancelToken() as cancel:
         checks = ServerChecks(member.bridge.server, cancel)
@@ -145,10 +153,24 @@ def test_wraparound_is_announced_and_then_reported_exactly(new_member):
 
     (text,) = texts
     assert "fewer than 1 million" in text
-    assert "prepared transaction 'left'" in text
-    assert "prepared transaction 'left'" in str(checks.transaction_ids.wraparound)
+    assert "replication slot old prevents" in text
+    assert "replication slot old prevents" in str(checks.transaction_ids.wraparound)
     with pytest.raises(psycopg2.Error, match="wraparound"):
         sql(member.options, "SELECT txid_current()")
+
+
+def test_prepared_transaction_is_named_if_it_prevents_freezing(
+    primary, checks, monkeypatch
+):
+    monkeypatch.setattr(transaction_ids, "WRAPAROUND_AGE", 4_000_000)
+    primary.bridge.reconfigure(primary.with_parameters(max_prepared_transactions="1"))
+    primary.do(STOP_FAST, PostgresStopped)
+    primary.do(START_PRIMARY, PostgresStarted)
+    sql(primary.options, "BEGIN", "CREATE TABLE t ()", "PREPARE TRANSACTION 'left'")
+    assert "have not been frozen" in find_risks(checks)["TRANSACTION_IDS_LOW"]
+
+    run_in(primary, "postgres", *["SELECT txid_current()"] * 1000)
+    assert "prepared transaction 'left'" in find_risks(checks)["TRANSACTION_IDS_LOW"]
 
 
 def test_invalid_database_has_no_age_and_no_collation(primary, checks):
