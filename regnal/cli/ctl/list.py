@@ -72,20 +72,16 @@ def watch_options[F: Callable[..., Any]](function: F) -> F:
     return default_interval_option(interval_option(function))
 
 
-def repeat(
-    show: Callable[[], None], use_default_interval: bool, watch: Seconds | None
-) -> None:
-    """Call `show` once or, if a watch option is given, repeatedly until the user
-    interrupts it.
-    """
-    interval = (
-        watch
-        if watch is not None
-        else DEFAULT_REFRESH
-        if use_default_interval
-        else None
-    )
-    if not interval or interval <= 0:
+def watch_interval(use_default_interval: bool, watch: Seconds | None) -> Seconds | None:
+    """Return the interval that the watch options ask for, or None for a single run."""
+    if watch is None:
+        return DEFAULT_REFRESH if use_default_interval else None
+    return watch if watch > 0 else None
+
+
+def repeat(show: Callable[[], None], interval: Seconds | None) -> None:
+    """Call `show` once or, with an interval, repeatedly until the user interrupts it."""
+    if interval is None:
         show()
         return
     sleeper = threading.Event()
@@ -136,7 +132,7 @@ def list_command(
             )
 
     if clusters:
-        repeat(show, often, watch)
+        repeat(show, watch_interval(often, watch))
 
 
 @click.command("topology")
@@ -164,7 +160,7 @@ def topology_command(
             print_members(groups, tree=True, ages=ages, write_blocker=blocker)
 
     if clusters:
-        repeat(show, often, watch)
+        repeat(show, watch_interval(often, watch))
 
 
 def _clusters(

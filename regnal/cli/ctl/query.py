@@ -14,7 +14,7 @@ import psycopg2.extras
 
 from regnal.cli.ctl.completion import complete_members
 from regnal.cli.ctl.invocation import is_patronictl, print_hint
-from regnal.cli.ctl.list import repeat, watch_options
+from regnal.cli.ctl.list import repeat, watch_interval, watch_options
 from regnal.cli.ctl.member_selection import (
     cluster_argument,
     group_members_with_role,
@@ -117,6 +117,7 @@ def query_command(
     if password:
         keywords["password"] = click.prompt("Password", hide_input=True)
     cluster = session.groups(session.scope(cluster_name), group)
+    interval = watch_interval(often, watch)
 
     def show() -> None:
         try:
@@ -124,12 +125,12 @@ def query_command(
             names, rows = _run(cluster.read(), role, member, sql, keywords, is_text)
         except _QueryFailed as error:
             click.echo(delimiter.join((_now(), str(error))))
-            if not (isinstance(error, _NoRows) or often or watch or is_patronictl()):
+            if not (isinstance(error, _NoRows) or interval or is_patronictl()):
                 sys.exit(1)
         else:
             _print_rows(names, rows, output, delimiter)
 
-    repeat(show, often, watch)
+    repeat(show, interval)
 
 
 class _QueryFailed(Exception):

@@ -187,3 +187,8 @@ def test_missing_or_conflicting_options_are_rejected(
     result = ctl("query", *arguments)
 
     assert (result.exit_code, result.stderr) == (1, f"Error: {error}\n")
+
+
+@pytest.mark.parametrize("interval", ["0", "-1"])
+def test_an_error_exits_with_1_unless_the_query_is_repeated(ctl, interval):
+    assert ctl("query", "-c", "selec", "--watch", interval).exit_code == 1
