@@ -36,7 +36,9 @@ def a_voter_has_yet_to_replay(rng: random.Random) -> FaultGroup:
     reports less WAL than it has. The leader fails too.
     """
     ahead, behind = rng.sample((STANDBY, LAST), 2)
-    held, lost = draw_seconds(rng, 2, 6), draw_seconds(rng, 20, 40)
+    # Favor a loss before the leader has dropped the standby that is cut off.
+    latest = rng.choice((4, 10))
+    held, lost = draw_seconds(rng, 2, latest), draw_seconds(rng, 20, 40)
     faults = [
         Fault(0.0, "hold_replay", (ahead,), 90, draw_seconds(rng, 1, 40)),
         Fault(1.0, "cut_pair", (PRIMARY, behind), 90),
