@@ -28,7 +28,8 @@ CAUGHT = (*MUTANTS, *TERM_MUTANTS, *RARE, *LIVENESS, *TAKEOVERS, *TAKEOVER_LIVEN
 
 ONE_PER_MODEL = list(
     {
-        (repr(one.bounds), one.initial_state, one.recovers): one for one in CAUGHT
+        (repr(one.bounds), one.initial_state, one.recovers): one
+        for one in sorted(CAUGHT, key=lambda one: one.states)
     }.values()
 )
 """Several mutants share a model, which need be explored only once without them."""
