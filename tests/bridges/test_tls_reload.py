@@ -49,7 +49,7 @@ def test_next_connection_uses_the_current_certificate_files(
     )
     used = tmp_path / "used"
     shutil.copytree(tmp_path / "first", used)
-    files = [str(used / name) for name in ("ca.pem", "client.pem", "client.key")]
+    files = [str(used / name) for name in ("authority.crt", "client.crt", "client.key")]
     context = TlsFiles(*files).context("etcd3")
     assert presented_certificate(context, first) == read_der(first.client[0])
 

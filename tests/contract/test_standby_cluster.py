@@ -11,10 +11,10 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-from tests.bridges.http.certificates import create_ca
 from tests.contract.comparison import request_both, run_both
 from tests.contract.product import NAMES, ProductCluster, wait
 from tests.contract.test_modes import assert_endpoints_match, member_status
+from tests.servers.certificates import create_ca
 from tests.servers.etcd import EtcdCluster
 
 pytestmark = pytest.mark.server

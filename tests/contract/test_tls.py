@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from regnal.bridges.tls_client import create_client_context
-from tests.bridges.http.certificates import CertificateAuthority, create_ca
 from tests.contract.comparison import run_both
 from tests.contract.product import SCOPE, ProductCluster, wait
+from tests.servers.certificates import CertificateAuthority, create_ca
 
 pytestmark = pytest.mark.server
 

@@ -13,10 +13,10 @@ from regnal.bridges.http.options import BasicCredentials
 from regnal.messages.contacts import ContactsChecked
 from tests.actors import builders
 from tests.bridges.http.api_harness import CLIENT, PLAIN, primary, serving
-from tests.bridges.http.certificates import create_ca
 from tests.bridges.http.test_prober import url
 from tests.bridges.http.test_tls import certificate
 from tests.regnal.console.clusters import etcd_on, unreachable
+from tests.servers.certificates import create_ca
 from tests.servers.ports import free_port
 from tests.waiting import TIMEOUT
 

@@ -33,10 +33,10 @@ from tests.bridges.http.api_harness import (
     respond_with,
     serving,
 )
-from tests.bridges.http.certificates import create_ca
 from tests.bridges.http.test_citus import NOTICE
 from tests.bridges.http.test_requests import FAILSAFE
 from tests.bridges.http.test_tls import certificate
+from tests.servers.certificates import create_ca
 from tests.servers.http_responder import http_responder
 from tests.servers.network import (
     ADDRESS,

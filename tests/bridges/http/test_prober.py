@@ -44,8 +44,8 @@ from tests.bridges.http.api_harness import (
     respond_with,
     serving,
 )
-from tests.bridges.http.certificates import create_ca
 from tests.bridges.http.test_tls import certificate
+from tests.servers.certificates import create_ca
 from tests.servers.http_responder import http_responder
 from tests.servers.ports import free_port
 from tests.thread_limit import limit_threads

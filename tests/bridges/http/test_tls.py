@@ -26,7 +26,7 @@ from tests.bridges.http.api_harness import (
     respond_with,
     serving,
 )
-from tests.bridges.http.certificates import CertificateAuthority, create_ca
+from tests.servers.certificates import CertificateAuthority, create_ca
 from tests.waiting import FOREVER, TIMEOUT, wait_for
 
 

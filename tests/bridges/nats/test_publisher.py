@@ -19,7 +19,7 @@ from regnal.bridges.export import NotSent, OutgoingMessage, PartlyRejected
 from regnal.bridges.nats.options import NatsOptions, StreamPlan
 from regnal.bridges.nats.publisher import NatsSink
 from regnal.bridges.nats.subjects import subjects_overlap
-from tests.bridges.http.certificates import create_ca
+from tests.servers.certificates import create_ca
 from tests.servers.nats import NatsServer, Published, needs_nats
 from tests.servers.ports import free_port
 from tests.waiting import TIMEOUT

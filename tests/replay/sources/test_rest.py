@@ -20,7 +20,6 @@ from regnal.messages.cluster import StoreAnswered
 from regnal.replay.sources import rest
 from regnal.replay.sources.journal_set import open_journals, open_member_journals
 from tests.bridges.http.api_harness import CLIENT, PLAIN, FixedJournal
-from tests.bridges.http.certificates import create_ca
 from tests.journal.builders import damages, records
 from tests.journal.corruption import RECORDED_JOURNALS
 from tests.journal.member_writer import speaking
@@ -34,6 +33,7 @@ from tests.replay.sources.cases import (
     small_journal,
 )
 from tests.replay.sources.live import cluster, served_journal, url_of
+from tests.servers.certificates import create_ca
 from tests.servers.fake_member import FakeMember
 from tests.servers.ports import free_port
 from tests.waiting import TIMEOUT

@@ -492,7 +492,7 @@ def test_api_servers_are_contacted_directly(
     secure_api: tuple[KubernetesApi, TcpProxy], tmp_path: Path
 ) -> None:
     api, service = secure_api
-    options = {"bypass_api_service": True, "cacert": str(tmp_path / "ca.pem")}
+    options = {"bypass_api_service": True, "cacert": str(tmp_path / "authority.crt")}
     dcs, ctl = open_dcs_for(**options), open_dcs_for(None, **options)
     for each in (dcs, ctl):
         each.connect(deadline_in())
@@ -511,7 +511,7 @@ def test_api_service_is_used_without_permission_to_list_its_endpoints(
     api.injected_status = lambda method, path: (
         403 if path.endswith("/kubernetes") else None
     )
-    clock, cacert = OffsetClock(), str(tmp_path / "ca.pem")
+    clock, cacert = OffsetClock(), str(tmp_path / "authority.crt")
     dcs = open_dcs_for(clock=clock, bypass_api_service=True, cacert=cacert)
     dcs.connect(deadline_in())
     assert "Disabled kubernetes.bypass_api_service" in caplog.text

@@ -73,6 +73,7 @@ def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecuredEnsembl
         "secureClientPortAddress=127.0.0.1",
         f"ssl.keyStore.location={folder / 'store.pem'}",
         f"ssl.trustStore.location={certificates.ca}",
+        "ssl.trustStore.type=PEM",
     )
     logins = folder / "logins"
     logins.write_text(LOGINS)

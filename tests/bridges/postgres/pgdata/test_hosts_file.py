@@ -21,10 +21,10 @@ from regnal.bridges.postgres.provision.tls_files import find_tls_files
 from regnal.bridges.postgres.restore.referenced_files import referenced_entries
 from regnal.messages.masking import SecretMask
 from regnal.messages.postgres import PostgresStarted
-from tests.bridges.http.certificates import create_ca
 from tests.bridges.postgres.pgdata.test_authentication_files import stopped, write
 from tests.bridges.postgres.recorder import START_PRIMARY, MemberFactory
 from tests.bridges.postgres.servers import options_for
+from tests.servers.certificates import create_ca
 from tests.servers.postgres import needs_postgres, postgres_major
 from tests.waiting import TIMEOUT
 
