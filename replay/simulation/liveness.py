@@ -26,8 +26,9 @@ Time is counted while no member accepts writes, some member is able to lead, and
 lease holder is not starting PostgreSQL after a crash, shutting it down cleanly, or
 promoting it. If a promotion is aborted other than by a fault, its duration is counted
 afterwards. If a fault hits the member that acquired or renewed the lease, that lease
-must expire first, so the count restarts. A member that has missed the end of a pause does not
-restart its PostgreSQL, and the election may wait another `ttl` for its WAL.
+must expire first, so the count restarts, but not if that member keeps renewing it without a primary.
+A member that has missed the end of a pause does not restart its PostgreSQL, and the election may wait
+another `ttl` for its WAL.
 """
 
 from collections.abc import Collection
@@ -114,6 +115,11 @@ class LeaderlessCheck:
         after the lease was granted.
         """
 
+        self._excused_at: Instant = 0.0
+        """The last time at which a primary or a promotion justified a renewal, or the holder
+        was not yet known to have failed.
+        """
+
     def check(self) -> str:
         """Update the count. Return a description of the violation, or an empty string
         if there is none.
@@ -130,6 +136,7 @@ class LeaderlessCheck:
         usable = (not cluster.postgres[one].is_locked_out for one in cluster.primaries)
         if any(usable) or not able:
             self._counted = self._promoting = 0.0
+            self._excused_at = cluster.now
             self._awaits_paused_member = False
             return ""
         best = max(cluster.postgres[name].lsn for name in able)
@@ -178,7 +185,15 @@ class LeaderlessCheck:
             self._failed_holder = None
             return False
         before, self._failed_holder = self._failed_holder, (lock.name, lock.ends_at)
-        return before != self._failed_holder
+        if (
+            before is None
+            or before[0] != lock.name
+            or cluster.is_promoting(lock.name)
+            or _is_busy(cluster.postgres[lock.name])
+        ):
+            self._excused_at = cluster.now
+        is_excused = cluster.now - self._excused_at <= ELECTION_ALLOWANCE
+        return is_excused and before != self._failed_holder
 
     def _is_killed_in_its_promotion(self, since: Instant) -> bool:
         if self._promoted is None:

@@ -166,7 +166,6 @@ OLD_BEHAVIOURS: tuple[OldBehavior, ...] = (
     OldBehavior(
         "keep the leader key after stepping down while the DCS is reachable",
         (
-            WITHOUT_RECORD,
             Patch(lease_renewal, "PERIODIC_TASKS", _keep_the_key),
             without_rules(
                 lease.let_an_ended_lease_go, foreign.let_go_of_a_key_that_is_no_right
