@@ -11,7 +11,7 @@ name: regnal-demo
 
 # Only etcd1 and member1 build an image, because concurrent builds of one tag conflict.
 x-etcd: &etcd
-  image: regnal-etcd:0.4.0
+  image: regnal-etcd:0.5.0
   pull_policy: never
   restart: unless-stopped
   networks: [cluster]
@@ -26,7 +26,7 @@ x-etcd-environment: &etcd-environment
   ETCD_INITIAL_CLUSTER_TOKEN: regnal-demo
 
 x-member: &member
-  image: regnal:0.4.0
+  image: regnal:0.5.0
   pull_policy: never
   shm_size: 256m # parallel queries need more than the default of 64 MB
   ulimits: { memlock: 33554432, rtprio: 1 } # keep the guard in memory and scheduled
