@@ -45,6 +45,8 @@ def wait_for_record(member, state, obstacle=None, *, kind=ServiceChanged):
 
 @contextmanager
 def unreadable_data_directory(member, part=""):
+    # The server panics if it must open a WAL file for pending records.
+    sql(member.options, "CHECKPOINT")
     (member.options.data_dir / part).chmod(0)
     try:
         yield

@@ -85,7 +85,13 @@ def test_rewind_is_resumed_when_its_source_returns(
     source.do(START_PRIMARY, PostgresStarted)
     sql(source.options, "UPDATE t SET a = a + 1 WHERE a % 5 = 0")
 
-    assert member.outcome_of(rewinding) == PostgresRewound()
+    outcome = member.outcome_of(rewinding)
+    if source.observe().server_version < 140000:
+        # That pg_rewind has overwritten pg_control, like any other file.
+        assert outcome.reason.code == "REWIND_BROKE_DIRECTORY"
+        assert member.observe().is_half_rewound
+        return
+    assert outcome == PostgresRewound()
     member.do(start_standby(source), PostgresStarted)
     member.observe_until(is_streaming, "streamed")
     expected = sql(source.options, CONTENT)
