@@ -19,6 +19,7 @@ EXPECTED = (
     # The release suite runs these cases on versions 18 and 12.
     "applies from PostgreSQL ",
     "applies up to PostgreSQL ",
+    "a prerelease of PostgreSQL ",
     # Debian's build has it, but most of conda-forge's do not.
     "this build of PostgreSQL has no ICU",
 )

@@ -3,6 +3,8 @@
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from tests.servers.postgres import postgres_programs
 
 
@@ -10,6 +12,8 @@ def link_programs(directory: Path) -> Path:
     """Create and return a `bin_dir` with links to the installed programs."""
     assert directory.name != "bin", "the server would look for its files beside it"
     directory.mkdir()
+    # conda-forge's server finds its libraries relative to its own file.
+    (directory.parent / "lib").symlink_to(postgres_programs().parent / "lib")
     for program in postgres_programs().iterdir():
         (directory / program.name).symlink_to(program)
     return directory
@@ -22,6 +26,8 @@ def install_minor_update(directory: Path) -> tuple[str, str]:
     server = directory / "postgres"
     output = subprocess.check_output([server, "--version"], text=True)
     old = output.split()[2]
+    if "." not in old:
+        pytest.skip("a prerelease of PostgreSQL has no minor version")
     new = old[:-1] + str((int(old[-1]) + 1) % 10)
     content = server.read_bytes()
     for end in (" ", "\0", "\n"):

@@ -15,7 +15,7 @@ from regnal.messages.postgres import (
 )
 from tests.bridges.postgres.recorder import MemberHarness
 from tests.bridges.postgres.servers import sql
-from tests.servers.postgres import needs_postgres
+from tests.servers.postgres import needs_postgres, postgres_major
 from tests.waiting import wait_for
 
 pytestmark = pytest.mark.server
@@ -38,6 +38,22 @@ def frozen_checkpointer(member: MemberHarness) -> Iterator[None]:
         os.kill(pid, signal.SIGCONT)
 
 
+def promote_with_frozen_checkpointer(standby: MemberHarness) -> bool | None:
+    """Return whether the standby reports that commits wait after its promotion."""
+    with frozen_checkpointer(standby):
+        promoting = standby.send(PromotePostgres(timeout=30.0))
+        if postgres_major() < 19:
+            assert isinstance(standby.outcome_of(promoting), PostgresPromoted)
+            return standby.do(SET_STANDBYS, SynchronousStandbysSet).commits_wait
+        # The promotion waits for a response from every process.
+        barrier = (
+            "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'ProcSignalBarrier'"
+        )
+        wait_for("the barrier", lambda: sql(standby.options, barrier))
+    assert isinstance(standby.outcome_of(promoting), PostgresPromoted)
+    return standby.do(SET_STANDBYS, SynchronousStandbysSet).commits_wait
+
+
 def assert_commits_wait_after_promotion(standby: MemberHarness) -> None:
     """Promote with the checkpointer frozen once the standby reports that commits will
     wait.
@@ -46,9 +62,7 @@ def assert_commits_wait_after_promotion(standby: MemberHarness) -> None:
         "the report that commits will wait",
         lambda: standby.do(SET_STANDBYS, SynchronousStandbysSet).commits_wait,
     )
-    with frozen_checkpointer(standby):
-        standby.do(PromotePostgres(timeout=30.0), PostgresPromoted)
-        assert standby.do(SET_STANDBYS, SynchronousStandbysSet).commits_wait
+    assert promote_with_frozen_checkpointer(standby)
 
 
 def test_first_commit_after_a_promotion_waits(
@@ -88,6 +102,10 @@ def test_first_commit_waits_after_a_promotion_during_a_restartpoint(
 
 
 @pytest.mark.slow
+@pytest.mark.skipif(
+    postgres_major() >= 19,
+    reason="applies up to PostgreSQL 18: later promotions wait for the checkpointer",
+)
 def test_frozen_checkpointer_gives_no_guarantee_that_commits_wait(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
