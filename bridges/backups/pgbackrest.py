@@ -327,8 +327,8 @@ class PgBackRest:
         name, status = f"repo{repository['key']}", repository["status"]
         if status["code"] in MISSING_STANZA:
             return (
-                f"pgBackRest stanza {stanza} does not exist in {name}. If it has another name, "
-                "set backup.name; otherwise create it with "
+                f"pgBackRest stanza {stanza} does not exist in {name}. If it has another name "
+                "or configuration file, set backup.name or backup.config_file; otherwise create it with "
                 f"`{shlex.join([*self._repository.argv, 'stanza-create'])}`"
             )
         message = status["message"]
