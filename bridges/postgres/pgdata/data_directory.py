@@ -31,6 +31,7 @@ from regnal.bridges.postgres.pgdata.linked_directories import (
 )
 from regnal.bridges.postgres.pgdata.rebuild_marker import read_rebuild_marker
 from regnal.bridges.postgres.pgdata.replication_fence import promise_file_inside
+from regnal.bridges.postgres.pgdata.rewind_marker import has_rewind_marker
 from regnal.bridges.postgres.pgdata.staging import replace_link
 from regnal.bridges.postgres.pgdata.volumes import (
     LOST_AND_FOUND,
@@ -67,6 +68,8 @@ def examine(options: PostgresOptions) -> State:
     try:
         if system_identifier(options) is not None:
             return "valid"
+        if has_rewind_marker(options) and path_exists(options.data_dir / PG_CONTROL):
+            return "valid"  # Up to version 13, pg_rewind truncates that file first.
         if not path_exists(options.data_dir):
             return "missing"
         is_free = is_empty(options.data_dir) or is_being_rebuilt(options)

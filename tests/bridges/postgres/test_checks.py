@@ -62,6 +62,8 @@ def leave_transaction_ids(member: MemberHarness, count: int) -> None:
     subprocess.run([program, "-x", str(xid), data], check=True, capture_output=True)
     (data / "pg_xact" / f"{xid >> 20:04X}").write_bytes(bytes(256 << 10))
     member.do(START_PRIMARY, PostgresStarted)
+    # Before 12.8, pg_resetwal also moves the oldest ID. This computes it again.
+    sql(member.options, "VACUUM pg_am")
 
 
 def test_collation_counts_while_an_index_uses_it(primary, checks):

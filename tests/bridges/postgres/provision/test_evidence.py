@@ -250,6 +250,18 @@ def test_interrupted_rewind_is_broken_only_if_files_changed(
     assert has_rewind_marker(options) == was_modified
 
 
+@pytest.mark.server
+def test_rewind_that_has_emptied_pg_control_is_followed_by_a_clone(primary, new_member):
+    """pg_rewind does that up to PostgreSQL 13."""
+    member = new_member.copy(primary, "pg2")
+    write_rewind_marker(member.options)
+    (member.options.data_dir / "global" / "pg_control").write_bytes(b"")
+
+    assert member.observe().is_half_rewound
+    member.do(ClonePostgres(source=upstream_of(primary)), PostgresCloned)
+    assert member.observe().data_directory == "valid"
+
+
 @pytest.mark.slow
 @pytest.mark.server
 def test_standby_without_full_page_writes_is_no_clone_source(
