@@ -87,7 +87,8 @@ def test_zeroed_wal_on_the_upstream_is_reported(
     )
     standby.observe_until(lambda status: status.replayed_lsn >= lsn, "replayed")
     standby.do(STOP_FAST, PostgresStopped)
-    sql(primary.options, "CREATE TABLE t AS SELECT generate_series(1, 5000)")
+    # From PostgreSQL 17, the sender does not read the file while wal_buffers has the records.
+    sql(primary.options, "CREATE TABLE t AS SELECT generate_series(1, 30000)")
     ((current,),) = sql(primary.options, "SELECT pg_walfile_name(pg_current_wal_lsn())")
     segment = primary.options.data_dir / "pg_wal" / current
     content = bytearray(segment.read_bytes())
