@@ -105,7 +105,7 @@ test-oldest: servers $(VENV)-oldest/.stamp  ## run failovers and the commands wi
 test-features: servers  ## run a cluster scenario for every feature of the manual (as root; 20 minutes)
 	$(BIN)/python -m tests.suites features -- -n $(WORKERS) $(ARGS)
 
-test-release: release-servers  ## run all other tests, or one PART=3 of them (as root; 4 hours)
+test-release: release-servers  ## run all other tests, or one PART=3 of them (as root; 5 hours)
 	$(BIN)/python -m tests.suites release $(if $(PART),--part $(PART)) -- -n $(WORKERS) $(ARGS)
 
 soak: venv  ## simulate all fault profiles with new seeds for MINUTES=30, and check reports and forecasts
