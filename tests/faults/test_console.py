@@ -115,7 +115,9 @@ class TestWithAPassword:
 
         # The serving member cannot find the journal of a member without a key.
         wait_for_text(lab, browser, "#members .absent", affected.name)
-        assert not browser.count(REPORT_LINK), browser.text("#incidents")
+        # The next refresh drops the unsettled incident, so an earlier one can be first.
+        links = "return [...document.querySelectorAll('#incidents a')].map((one) => one.text)"
+        assert not any(title in text for text in browser.run(links))
         lab.heal()
         wait_for_text(lab, browser, REPORT_LINK, title)
         assert affected.name in read_report(lab, browser)
