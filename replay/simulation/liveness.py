@@ -116,8 +116,8 @@ class LeaderlessCheck:
         """
 
         self._excused_at: Instant = 0.0
-        """The last time at which a primary or a promotion justified a renewal, or the holder
-        was not yet known to have failed.
+        """The last time at which a primary or a promotion justified a renewal, or the holder's
+        daemon could not have decided to stop renewing.
         """
 
     def check(self) -> str:
@@ -188,6 +188,7 @@ class LeaderlessCheck:
         if (
             before is None
             or before[0] != lock.name
+            or not cluster.is_caught_up(lock.name)
             or cluster.is_promoting(lock.name)
             or _is_busy(cluster.postgres[lock.name])
         ):
