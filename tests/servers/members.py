@@ -385,13 +385,13 @@ def running_cluster(
         cleanup.callback(_remove, running, directory)
         cleanup.callback(cluster.stop)
         cleanup.callback(running.resume_all)
-        for member in cluster.members:
-            cluster.start(member)
-        running.wait("two streaming standbys", cluster.is_complete)
-        cleanup.enter_context(in_operation(cluster, variations))
-        running.writer.start()
-        cleanup.callback(running.writer.stop)
         try:
+            for member in cluster.members:
+                cluster.start(member)
+            running.wait("two streaming standbys", cluster.is_complete)
+            cleanup.enter_context(in_operation(cluster, variations))
+            running.writer.start()
+            cleanup.callback(running.writer.stop)
             yield running
         except Exception as error:
             running.keep_files = True
