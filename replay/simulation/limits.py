@@ -151,14 +151,17 @@ class LimitWatch:
         ):
             self.end_run("revived_term")
 
-    def check_promotion(self, name: MemberName) -> None:
-        """Raise LimitReached if nothing could show that the member comes from a drill, or the former
-        primary could not react to the deletion of its key.
-        """
+    def check_new_primary(self, name: MemberName) -> None:
+        """Raise LimitReached if nothing could show that the member comes from a drill."""
         cluster = self._cluster
         is_mixed = any(host.runs_patroni for host in cluster.hosts.values())
         if cluster.postgres[name].has_drill_rows and (is_mixed or self._lacked_record):
             self.end_run("drill_without_record")
+
+    def check_promotion(self, name: MemberName) -> None:
+        """As `check_new_primary`, or if the former primary could not react to the deletion of its key."""
+        self.check_new_primary(name)
+        cluster = self._cluster
         for former in cluster.primaries - {name}:
             if former in cluster.unfenced:
                 self.met.add("unfenced_primary")

@@ -833,6 +833,8 @@ class SimulatedCluster:
         self.last_promoted = name
 
     def on_starting_primary(self, name: MemberName) -> None:
+        if not self._is_drill:
+            self.limits.check_new_primary(name)
         self._verify_new_primary(name, is_requested=False)
         invariants.verify_start(self, name)
 
