@@ -5,7 +5,6 @@ import json
 import logging
 import os
 import re
-import shutil
 import signal
 import time
 
@@ -215,7 +214,10 @@ def test_remnants_of_a_removed_data_directory_count_as_empty(
     """BOOT-33: the server keeps creating files for a while, and they are of no use."""
     member = new_member.make()
     member.do(START_PRIMARY, PostgresStarted)
-    shutil.rmtree(member.options.data_dir / "global")
+    # A rename is atomic, so the server cannot add a file in the middle of it.
+    (member.options.data_dir / "global").rename(
+        member.options.data_dir.with_name("removed")
+    )
     assert member.observe().data_directory == "valid"
     (member.options.data_dir / "PG_VERSION").unlink()
     running = member.observe()
