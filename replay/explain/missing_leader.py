@@ -213,6 +213,11 @@ def detect_clean_shutdown(context: OutageContext) -> Symptom | None:
     at = None if term is None else find_stopping_time(context.evidence, term)
     if at is None or at > context.writes_ended + MAX_PUBLISH_DELAY:
         return None  # A much later shutdown has not caused the outage.
+    # A leader that loses the DCS stops too, and publishes that once the DCS responds.
+    if context.has_another_lost_dcs(at - MAX_PUBLISH_DELAY, at) and (
+        dcs_outage := detect_dcs_outage(context)
+    ):
+        return dcs_outage
     return symptoms.CleanShutdown(
         daemon="announced",
         facts={"stopping_at": at},
